@@ -40,7 +40,7 @@ mod step;
 mod subject;
 
 pub(crate) use self::{
-    action::{CallError, CallPreview, Decision, Field, Quoted},
+    action::{CallDecision, CallError, CallPreview, Field, Quoted},
     bans::Ban,
     deadline::{has_deadline, has_unknown_deadline},
     jwt::check_key_file,

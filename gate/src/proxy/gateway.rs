@@ -28,7 +28,7 @@ use super::{
     upstream::{checks, names::Names, service::Service, unix::AllowedSockets},
 };
 use crate::{
-    admission::{Admission, CallError, CallPreview, Decision, Field, ResetError},
+    admission::{Admission, CallDecision, CallError, CallPreview, Field, ResetError},
     counting::Counting,
     experiments::{Live, Overlay},
     throttle::Throttles,
@@ -253,10 +253,10 @@ impl Gateway {
         &self,
         action: &[u8],
         fields: &[Field<'_>],
-    ) -> Result<Decision, CallError> {
+    ) -> Result<CallDecision, CallError> {
         match self.policy() {
             Some(policy) => policy.rules.take(action, fields).await,
-            None => Ok(Decision::no_policy()),
+            None => Ok(CallDecision::no_policy()),
         }
     }
 
@@ -265,7 +265,7 @@ impl Gateway {
         &self,
         action: &[u8],
         fields: &[Field<'_>],
-    ) -> Result<Decision, CallError> {
+    ) -> Result<CallDecision, CallError> {
         Ok(self.explain_call(action, fields).await?.decision)
     }
 
@@ -278,7 +278,7 @@ impl Gateway {
         match self.policy() {
             Some(policy) => policy.rules.preview_call(action, fields).await,
             None => Ok(CallPreview {
-                decision: Decision::no_policy(),
+                decision: CallDecision::no_policy(),
                 limits: Vec::new(),
             }),
         }

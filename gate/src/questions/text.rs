@@ -3,7 +3,7 @@
 use http::StatusCode;
 
 use crate::{
-    admission::{CallPreview, Decision, LimitPreview, MinimumPreview, Preview},
+    admission::{CallDecision, CallPreview, LimitPreview, MinimumPreview, Preview},
     proxy::{EndpointSnapshot, Explanation, Treatment},
     throttle,
 };
@@ -296,7 +296,7 @@ fn verdict(explanation: &Explanation) -> String {
     }
 }
 
-fn verdict_of_call(decision: &Decision) -> String {
+fn verdict_of_call(decision: &CallDecision) -> String {
     let verdict = match (decision.reason(), decision.limit()) {
         ("", _) => "allowed".to_owned(),
         (reason, "") => format!("refused ({reason})"),

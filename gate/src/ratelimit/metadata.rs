@@ -3,12 +3,14 @@
 use std::collections::btree_map::Entry;
 
 use prost_types::{Struct, Value, value::Kind};
-use weir_gate_core::descriptors::{Backend, Decision, Descriptor, Override, Request, Status, Unit};
+use weir_gate_core::descriptors::{
+    Backend, CountedStatuses, Descriptor, Override, Request, Status, Unit,
+};
 
 /// Returns the request, the metadata and backends that passed, and the limits that were over.
 pub(super) fn dynamic(
     request: &Request,
-    decision: &Decision<'_, Struct>,
+    decision: &CountedStatuses<'_, Struct>,
     all_are_shadows: bool,
 ) -> Struct {
     let mut passed = Struct::default();

@@ -1,18 +1,18 @@
 //! Throttles with clocks and waiting tasks, around [`weir_gate_core::throttle`].
 
+mod completion;
 mod metrics;
-mod outcome;
 mod report;
 mod service;
 mod services;
 mod slots;
 
-pub use weir_gate_core::throttle::{Outcome, Reason};
+pub use weir_gate_core::throttle::{Completion, Reason};
 
 pub(crate) use self::slots::{Endpoints, NoSlot, Pick, Slot, Slots, Wish};
 pub use self::{
-    outcome::outcome_of,
+    completion::completion_of,
     report::{Explanation, Snapshot},
-    service::{Permit, Refusal, Throttle},
+    service::{Permit, Throttle, Throttled},
     services::Throttles,
 };

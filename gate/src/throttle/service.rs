@@ -12,7 +12,7 @@ use std::{
 
 use tokio::{sync::oneshot, time::timeout};
 use weir_gate_core::throttle::{
-    self as pure, Arrival, Ended, Fleet, Outcome, Reason, Request, Ticket,
+    self as pure, Arrival, Completion, Ended, Fleet, Reason, Request, Ticket,
 };
 use weir_model::requests::Priority;
 
@@ -22,8 +22,8 @@ use super::report::{Explanation, Snapshot};
 const RETRY_AFTER_SECONDS: RangeInclusive<u32> = 1..=4;
 const HOUR_SECONDS: u64 = 3_600;
 
-type Decision = Result<Permit, Reason>;
-type State = pure::Throttle<oneshot::Sender<Decision>>;
+type WaitResult = Result<Permit, Reason>;
+type State = pure::Throttle<oneshot::Sender<WaitResult>>;
 
 /// The throttle of one service.
 pub struct Throttle {
@@ -39,14 +39,14 @@ pub struct Throttle {
 
 /// A request that the service cannot take now.
 #[derive(Clone, Copy, Debug)]
-pub struct Refusal {
+pub struct Throttled {
     /// The reason.
     pub reason: Reason,
     /// The value of `Retry-After`.
     pub retry_after_seconds: u32,
 }
 
-impl Refusal {
+impl Throttled {
     pub(super) fn new(reason: Reason) -> Self {
         Self {
             reason,
@@ -62,7 +62,7 @@ pub struct Permit {
     customer: u64,
     granted: Instant,
     waited: Duration,
-    outcome: Outcome,
+    outcome: Completion,
 }
 
 /// A place in the queue, which is given up when this is dropped.
@@ -90,7 +90,7 @@ impl Throttle {
         priority: Priority,
         customer: impl Hash,
         deadline: Instant,
-    ) -> Result<Permit, Refusal> {
+    ) -> Result<Permit, Throttled> {
         let arrived = Instant::now();
         let time_left = deadline.saturating_duration_since(arrived);
         let request = self.request(priority, customer, time_left);
@@ -145,8 +145,8 @@ impl Throttle {
         self: &Arc<Self>,
         ticket: Ticket,
         patience: Duration,
-        mut receiver: oneshot::Receiver<Decision>,
-    ) -> Decision {
+        mut receiver: oneshot::Receiver<WaitResult>,
+    ) -> WaitResult {
         let _place = Place(self, ticket);
         self.waited.fetch_add(1, Relaxed);
         let decision = match timeout(patience, &mut receiver).await {
@@ -194,13 +194,13 @@ impl Throttle {
             customer: 0,
             granted,
             waited: Duration::ZERO,
-            outcome: Outcome::Abandoned,
+            outcome: Completion::Abandoned,
         }
     }
 
-    fn refusal(&self, reason: Reason) -> Refusal {
+    fn refusal(&self, reason: Reason) -> Throttled {
         self.refused[reason as usize].fetch_add(1, Relaxed);
-        Refusal::new(reason)
+        Throttled::new(reason)
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -226,7 +226,7 @@ impl Permit {
     }
 
     /// Frees the slot. Call it at the head of the answer.
-    pub fn finish(mut self, outcome: Outcome) {
+    pub fn finish(mut self, outcome: Completion) {
         self.outcome = outcome;
     }
 }
@@ -265,7 +265,7 @@ mod tests {
         throttle: &Arc<Throttle>,
         priority: Priority,
         time_left: Duration,
-    ) -> impl Future<Output = Result<Permit, Refusal>> + Unpin {
+    ) -> impl Future<Output = Result<Permit, Throttled>> + Unpin {
         Box::pin(throttle.acquire(priority, "acme", Instant::now() + time_left))
     }
 
@@ -290,7 +290,7 @@ mod tests {
         permits.pop();
         let permit = critical.await.unwrap();
         assert!((&mut low).now_or_never().is_none());
-        permit.finish(Outcome::Answered);
+        permit.finish(Completion::Answered);
         assert!(low.await.is_ok());
     }
 

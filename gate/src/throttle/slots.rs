@@ -13,7 +13,7 @@ use weir_model::requests::{self, Priority};
 
 use super::{
     report::{Explanation, Snapshot},
-    service::Refusal,
+    service::Throttled,
 };
 
 /// The endpoints of a service, each by a number.
@@ -43,7 +43,7 @@ pub(crate) enum Pick {
 /// The reason why a request has no slot.
 pub(crate) enum NoSlot {
     NoEndpoint,
-    Refused(Refusal),
+    Refused(Throttled),
 }
 
 pub(crate) struct Slots {
@@ -143,7 +143,7 @@ impl Slots {
             Err(_) => Reason::QueueTimeout,
         };
         self.lock().refused[reason as usize] += 1;
-        Err(NoSlot::Refused(Refusal::new(reason)))
+        Err(NoSlot::Refused(Throttled::new(reason)))
     }
 
     /// Gives the free slots to waiting requests. Call it also with each tick, since endpoints come, go and recover.

@@ -52,14 +52,14 @@ impl<'a> Group<'a> {
 
 /// The counted statuses of a request.
 #[derive(Debug)]
-pub struct Decision<'a, M> {
+pub struct CountedStatuses<'a, M> {
     request: &'a Request,
     statuses: &'a [Status<'a, M>],
     all_are_quotas: bool,
     used_up: BTreeSet<Group<'a>>,
 }
 
-impl<'a, M> Decision<'a, M> {
+impl<'a, M> CountedStatuses<'a, M> {
     /// Combines the statuses that [`Limits::select`](super::Limits::select) made for this request.
     #[must_use]
     pub fn new(request: &'a Request, statuses: &'a [Status<'a, M>], all_are_quotas: bool) -> Self {

@@ -4,7 +4,7 @@
 //! 1. [`Limits::add`] checks a [`Document`], from a file or from xDS.
 //! 2. [`Limits::select`] makes a [`Status`] for each limit of each descriptor of a [`Request`].
 //! 3. The caller counts, and adds a [`Count`] to each status.
-//! 4. A [`Decision`] combines them.
+//! 4. A [`CountedStatuses`] combines them.
 //!
 //! The type parameter `M` is the metadata of a limit, which this module only carries.
 
@@ -19,7 +19,7 @@ mod request;
 mod tree;
 
 pub use answer::{Count, Hits, Selection, Status, Windows};
-pub use decision::{Backend, Decision};
+pub use decision::{Backend, CountedStatuses};
 pub use document::{Document, DocumentError, LimitRule, Located, Position, Problem, Rule};
 pub use entry::Entry;
 pub use limit::{Dots, Limit, Rate, Unit};

@@ -251,7 +251,7 @@ impl Prompt {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::request::Outcome, *};
+    use super::{super::request::Completion, *};
 
     const USUAL: Duration = Duration::from_millis(300);
     const WAIT: Duration = Duration::from_millis(500);
@@ -259,7 +259,7 @@ mod tests {
 
     fn leave(departures: &mut Departures, customer: u64) {
         let ended = Ended {
-            outcome: Outcome::Abandoned,
+            outcome: Completion::Abandoned,
             customer,
             waited: Duration::ZERO,
             latency: WAIT,

@@ -9,7 +9,7 @@ use super::{
     base::{Base, FAILURE_SLACK},
     ceiling::Ceiling,
     departures::{Departures, Latencies},
-    request::{Ended, Outcome},
+    request::{Completion, Ended},
     window::{Measurement, Window},
 };
 use crate::time::TICK;
@@ -172,34 +172,34 @@ impl AdaptiveLimit {
     /// Records the end of a request.
     pub(super) fn record(&mut self, ended: &Ended, now: Duration) {
         let latency = ended.latency.as_secs_f32();
-        if ended.outcome != Outcome::Abandoned {
+        if ended.outcome != Completion::Abandoned {
             self.departures.note_completion(ended.customer);
         }
         let is_failure = match ended.outcome {
-            Outcome::Answered => {
+            Completion::Answered => {
                 self.note_answer(ended, now);
                 false
             }
-            Outcome::Abandoned => {
+            Completion::Abandoned => {
                 let latencies = Latencies {
                     usual: self.usual_latency().unwrap_or_default(),
                     recent: self.recent_latency,
                 };
                 self.is_overdue(ended) && self.departures.note_departure(ended, latencies, now)
             }
-            Outcome::Overloaded => true,
-            Outcome::Failed => false,
+            Completion::Overloaded => true,
+            Completion::Failed => false,
         };
-        if is_failure || ended.outcome == Outcome::Answered {
+        if is_failure || ended.outcome == Completion::Answered {
             self.errors = 0;
-        } else if ended.outcome == Outcome::Failed {
+        } else if ended.outcome == Completion::Failed {
             self.errors = self.errors.saturating_add(1);
         }
         if self.stale > 0 {
             self.stale -= 1;
         } else if is_failure {
             self.window.add_failure();
-        } else if ended.outcome == Outcome::Answered {
+        } else if ended.outcome == Completion::Answered {
             self.window.add_answer(latency);
         }
     }
@@ -371,7 +371,7 @@ mod tests {
     use super::*;
 
     /// Returns the limit after 10 s in which it is always reached, and all requests have one outcome.
-    fn after(limit: &mut AdaptiveLimit, outcome: Outcome, second: u32) -> u32 {
+    fn after(limit: &mut AdaptiveLimit, outcome: Completion, second: u32) -> u32 {
         for tick in 10 * second..10 * second + 100 {
             let demand = Demand {
                 in_flight: limit.value(),
@@ -396,7 +396,7 @@ mod tests {
     #[test]
     fn slow_errors_reopen_a_closed_limit_within_a_bound() {
         let mut limit = AdaptiveLimit::new();
-        assert_eq!(after(&mut limit, Outcome::Overloaded, 0), MIN_LIMIT);
-        assert_eq!(after(&mut limit, Outcome::Failed, 10), 256);
+        assert_eq!(after(&mut limit, Completion::Overloaded, 0), MIN_LIMIT);
+        assert_eq!(after(&mut limit, Completion::Failed, 10), 256);
     }
 }

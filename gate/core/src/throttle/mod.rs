@@ -30,6 +30,6 @@ mod window;
 pub use level::Level;
 pub use limit::{MAX_LIMIT, MIN_LIMIT};
 pub use queue::{MAX_QUEUED, Ticket};
-pub use request::{Ended, Outcome, Reason, Request};
+pub use request::{Completion, Ended, Reason, Request};
 pub use state::{Arrival, Fleet, Status, Throttle};
 pub use turns::Turns;

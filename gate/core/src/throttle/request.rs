@@ -20,7 +20,7 @@ pub struct Request {
 #[derive(Clone, Copy, Debug)]
 pub struct Ended {
     /// The way in which it ended.
-    pub outcome: Outcome,
+    pub outcome: Completion,
     /// Its [`Request::customer`].
     pub customer: u64,
     /// The time for which it waited for the slot.
@@ -38,7 +38,7 @@ impl Ended {
 
 /// The end of a request that passed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum Completion {
     /// The service did the work.
     Answered,
     /// The request timed out, or the service answered that it is overloaded.

@@ -9,7 +9,7 @@ use super::{
     overload::Overload,
     pauses::Pauses,
     queue::{Entry, MAX_QUEUED, Queue, Ticket},
-    request::{Ended, Outcome, Reason, Request},
+    request::{Completion, Ended, Reason, Request},
     usage::Usage,
 };
 
@@ -241,7 +241,7 @@ impl<W> Throttle<W> {
     pub fn finish(&mut self, ended: &Ended, now: Duration) {
         self.limit.record(ended, now);
         self.pauses.note_end();
-        if ended.outcome == Outcome::Abandoned
+        if ended.outcome == Completion::Abandoned
             && let Some(work) = self.limit.abandoned_work(ended)
         {
             self.abandoned.push_back(now + work);

@@ -9,7 +9,7 @@ use weir_bucket::mix;
 use weir_gate_core::{
     TICK,
     throttle::{
-        Arrival, Ended, Fleet, Level, MAX_QUEUED, Outcome, Request, Status, Throttle, Ticket,
+        Arrival, Completion, Ended, Fleet, Level, MAX_QUEUED, Request, Status, Throttle, Ticket,
     },
 };
 
@@ -29,7 +29,7 @@ enum Event {
     Expire(usize, Ticket),
     ClientTimeout(usize),
     Worked(usize),
-    Answer(usize, Outcome),
+    Answer(usize, Completion),
 }
 
 enum Stage {
@@ -170,12 +170,12 @@ impl<'a> Simulation<'a> {
                 }
                 gate
             }
-            Event::ClientTimeout(call) => self.finish(call, Outcome::Abandoned),
+            Event::ClientTimeout(call) => self.finish(call, Completion::Abandoned),
             Event::Answer(call, outcome) => self.finish(call, outcome),
             Event::Worked(call) => {
                 self.busy_workers -= 1;
                 self.work();
-                self.finish(call, Outcome::Answered)
+                self.finish(call, Completion::Answered)
             }
         };
         if gate < self.gates.len() {
@@ -252,9 +252,9 @@ impl<'a> Simulation<'a> {
                 });
                 return self.work();
             }
-            Reply::Cached => Outcome::Answered,
-            Reply::Error => Outcome::Failed,
-            Reply::Unavailable => Outcome::Overloaded,
+            Reply::Cached => Completion::Answered,
+            Reply::Error => Completion::Failed,
+            Reply::Unavailable => Completion::Overloaded,
             Reply::Silence => return,
         };
         self.after(0.001, Event::Answer(call, outcome));
@@ -267,13 +267,13 @@ impl<'a> Simulation<'a> {
             self.busy_workers += 1;
             self.after(job.time, Event::Worked(job.call));
             if job.is_stream {
-                self.after(0.001, Event::Answer(job.call, Outcome::Answered));
+                self.after(0.001, Event::Answer(job.call, Completion::Answered));
             }
         }
     }
 
     /// Ends a request unless it has ended already, and returns its gate.
-    fn finish(&mut self, call: usize, outcome: Outcome) -> usize {
+    fn finish(&mut self, call: usize, outcome: Completion) -> usize {
         let gate = self.calls[call].gate;
         match self.calls[call].stage {
             Stage::Ended => return gate,
@@ -294,9 +294,9 @@ impl<'a> Simulation<'a> {
             }
         }
         let end = match outcome {
-            Outcome::Answered => End::Answered,
-            Outcome::Abandoned => End::TimedOut,
-            Outcome::Overloaded | Outcome::Failed => End::Failed,
+            Completion::Answered => End::Answered,
+            Completion::Abandoned => End::TimedOut,
+            Completion::Overloaded | Completion::Failed => End::Failed,
         };
         self.end(call, end);
         gate

@@ -23,7 +23,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// The reply to a call. The default allows it, and names no limit.
 #[derive(Default)]
-pub(crate) struct Decision {
+pub(crate) struct CallDecision {
     /// The reason for a refusal.
     pub(super) reason: Option<&'static str>,
     wait: Duration,
@@ -43,7 +43,7 @@ pub(super) struct Finding {
     pub(super) outcome: Outcome,
 }
 
-impl Decision {
+impl CallDecision {
     /// Combines the outcomes of a call.
     pub(super) fn new(findings: PerLimit<Finding>, is_counted: bool) -> Self {
         let remaining = |finding: &Finding| finding.standing(is_counted).remaining();
@@ -148,9 +148,9 @@ impl Decision {
     }
 }
 
-impl Serialize for Decision {
+impl Serialize for CallDecision {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut object = serializer.serialize_struct("Decision", 6)?;
+        let mut object = serializer.serialize_struct("CallDecision", 6)?;
         object.serialize_field("allowed", &self.is_allowed())?;
         object.serialize_field("remaining", &self.remaining())?;
         object.serialize_field("wait_ms", &self.wait_ms())?;

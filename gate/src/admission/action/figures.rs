@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use weir_model::exposition::{Exposition, Kind};
 
-use super::{decision::Decision, error::CallError};
+use super::{decision::CallDecision, error::CallError};
 
 /// The counts of one action.
 #[derive(Default)]
@@ -24,7 +24,7 @@ pub(crate) struct ActionFigures {
 }
 
 impl CallCounters {
-    pub(super) fn count(&self, result: &Result<Decision, CallError>) {
+    pub(super) fn count(&self, result: &Result<CallDecision, CallError>) {
         let counter = match result {
             Ok(decision) if decision.is_allowed() => &self.allowed,
             Ok(_) => &self.refused,

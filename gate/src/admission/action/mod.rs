@@ -13,7 +13,7 @@ mod rules;
 mod tickets;
 
 pub(crate) use self::{
-    decision::Decision,
+    decision::CallDecision,
     error::{CallError, Quoted},
     fields::Field,
     figures::ActionFigures,

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::{
     call::Call,
-    decision::{Decision, Finding},
+    decision::{CallDecision, Finding},
     error::CallError,
     fields::Field,
 };
@@ -19,7 +19,7 @@ use crate::admission::{
 #[derive(Serialize)]
 pub(crate) struct CallPreview {
     /// The reply, with the remainder as it is without the call.
-    pub(crate) decision: Decision,
+    pub(crate) decision: CallDecision,
     pub(crate) limits: Vec<LimitPreview>,
 }
 
@@ -40,9 +40,9 @@ impl Rules {
         let read = try_join_all(action.limits.iter().map(|rule| read(rule, &call))).await?;
         let (limits, findings): (_, Vec<_>) = read.into_iter().unzip();
         let decision = match lacks_ticket {
-            _ if call.terms.is_suspended() => Decision::suspended(),
-            true => Decision::too_many_tickets(),
-            false => Decision::new(findings.into_iter().flatten().collect(), false),
+            _ if call.terms.is_suspended() => CallDecision::suspended(),
+            true => CallDecision::too_many_tickets(),
+            false => CallDecision::new(findings.into_iter().flatten().collect(), false),
         };
         Ok(CallPreview { decision, limits })
     }

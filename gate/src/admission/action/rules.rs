@@ -6,7 +6,7 @@ use weir_model::{requests::Action, usage::Sums};
 
 use super::{
     call::Call,
-    decision::{Decision, Finding},
+    decision::{CallDecision, Finding},
     error::CallError,
     fields::Field,
     figures::CallCounters,
@@ -38,7 +38,7 @@ impl Rules {
         &self,
         action: &[u8],
         fields: &[Field<'_>],
-    ) -> Result<Decision, CallError> {
+    ) -> Result<CallDecision, CallError> {
         let action = self.action(action)?;
         let result = action.take(self, fields).await;
         action.counters.count(&result);
@@ -80,7 +80,7 @@ impl ActionRules {
         }
     }
 
-    async fn take(&self, rules: &Rules, fields: &[Field<'_>]) -> Result<Decision, CallError> {
+    async fn take(&self, rules: &Rules, fields: &[Field<'_>]) -> Result<CallDecision, CallError> {
         let admission = &rules.admission;
         let mut overrides = CustomerOverrides::default();
         let mut call = Call::parse(admission.counting(), &self.declared, fields)?;
@@ -101,20 +101,24 @@ impl ActionRules {
         Ok(decision)
     }
 
-    async fn decide(&self, admission: &Admission, call: &Call<'_>) -> Result<Decision, CallError> {
+    async fn decide(
+        &self,
+        admission: &Admission,
+        call: &Call<'_>,
+    ) -> Result<CallDecision, CallError> {
         if call.terms.is_suspended() {
-            return Ok(Decision::suspended());
+            return Ok(CallDecision::suspended());
         }
         let (mut items, mut charges) = self.charges(admission, call)?;
         let blank = match call.hold.map(|hold| admission.tickets().reserve(hold)) {
-            Some(None) => return Ok(Decision::too_many_tickets()),
+            Some(None) => return Ok(CallDecision::too_many_tickets()),
             blank => blank.flatten(),
         };
         let mut step = match Step::charge(&mut items, &mut charges, call, Duration::MAX).await {
             Ok(counted) => Step::new(items, counted),
             Err(displaced) => {
                 self.record(admission, call, false);
-                return Ok(Decision::refusal(
+                return Ok(CallDecision::refusal(
                     displaced.reason,
                     displaced.limit,
                     DISPLACED_RETRY_AFTER,
@@ -132,7 +136,7 @@ impl ActionRules {
             });
         }
         let is_admitted = step.counted.is_admitted();
-        let mut decision = Decision::new(findings, is_admitted);
+        let mut decision = CallDecision::new(findings, is_admitted);
         if let Some(blank) = blank.filter(|_| is_admitted) {
             let usage = admission
                 .usage()

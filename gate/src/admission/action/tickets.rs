@@ -13,7 +13,7 @@ use tokio::{
 };
 
 use super::{
-    decision::Decision,
+    decision::CallDecision,
     error::CallError,
     fields::{Field, values},
 };
@@ -74,7 +74,7 @@ impl Admission {
         &self,
         ticket: &[u8],
         fields: &[Field<'_>],
-    ) -> Result<Decision, CallError> {
+    ) -> Result<CallDecision, CallError> {
         let [tokens] = values(fields, ["tokens"], &[])?;
         let tokens = tokens
             .amount()?
@@ -96,7 +96,7 @@ impl Admission {
         &self,
         ticket: &[u8],
         fields: &[Field<'_>],
-    ) -> Result<Decision, CallError> {
+    ) -> Result<CallDecision, CallError> {
         values(fields, [], &[])?;
         Ok(self.tickets().redeem(ticket, |holding| {
             holding.counted.refund();
@@ -176,14 +176,14 @@ impl Tickets {
         ticket
     }
 
-    fn redeem(&self, text: &[u8], finish: impl FnOnce(&mut Holding)) -> Decision {
+    fn redeem(&self, text: &[u8], finish: impl FnOnce(&mut Holding)) -> CallDecision {
         let holding = Ticket::parse(text).and_then(|ticket| self.lock().remove(ticket));
         match holding.filter(|holding| Instant::now() < holding.ends_at) {
             Some(mut holding) => {
                 finish(&mut holding);
-                Decision::default()
+                CallDecision::default()
             }
-            None => Decision::unknown_ticket(),
+            None => CallDecision::unknown_ticket(),
         }
     }
 

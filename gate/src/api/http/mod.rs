@@ -13,7 +13,7 @@ use http::{Request, StatusCode, header::ALLOW, request::Parts};
 use self::{body::Body, connection::Timeouts, problem::Problem};
 use super::Api;
 use crate::{
-    admission::Decision,
+    admission::CallDecision,
     proxy::Gateway,
     serving::{
         listen::{Closing, Stream},
@@ -94,7 +94,7 @@ async fn respond(api: &Api, head: &Parts, body: &[u8]) -> Result<Response, Probl
     Ok(response)
 }
 
-async fn decide(gateway: &Gateway, call: Call, body: &Body<'_>) -> Result<Decision, Problem> {
+async fn decide(gateway: &Gateway, call: Call, body: &Body<'_>) -> Result<CallDecision, Problem> {
     let (subject, fields) = body.split(match call {
         Call::Take | Call::Peek => "action",
         Call::Settle | Call::Cancel => "ticket",

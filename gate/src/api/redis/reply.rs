@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use crate::admission::{CallError, Decision};
+use crate::admission::{CallDecision, CallError};
 
 /// The version of Redis from which clients infer that RESP3 and `CLIENT SETINFO` are served.
 const REDIS_VERSION: &str = "7.2.0";
@@ -23,7 +23,7 @@ pub(super) enum Reply {
     Error(String),
     Bulk(Vec<u8>),
     Hello(Protocol),
-    Decision(Decision),
+    Decision(CallDecision),
     Throttled([i64; 5]),
 }
 
@@ -70,9 +70,9 @@ impl Reply {
     }
 }
 
-impl From<Result<Decision, CallError>> for Reply {
-    fn from(result: Result<Decision, CallError>) -> Self {
-        result.map_or_else(Self::error, Self::Decision)
+impl From<Result<CallDecision, CallError>> for Reply {
+    fn from(result: Result<CallDecision, CallError>) -> Self {
+        result.map_or_else(Self::error, Self::CallDecision)
     }
 }
 

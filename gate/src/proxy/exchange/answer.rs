@@ -16,7 +16,7 @@ use crate::proxy::{
     body::{Inbound, Incomplete, ration::Ration},
     cause::Cause,
     grpc,
-    upstream::{pool::Lease, service::Outcome, upload::UploadError},
+    upstream::{pool::Lease, service::AttemptResult, upload::UploadError},
     watch::Phase,
 };
 
@@ -162,7 +162,7 @@ fn blame(error: Incomplete, exchange: &mut Exchange, lease: &mut Lease) -> Cause
         None => {
             // Services also reset a stream when the client's deadline has passed.
             if error.reset.is_none() {
-                lease.conclude(Outcome::Broken);
+                lease.conclude(AttemptResult::Broken);
             }
             Cause::Broken
         }
@@ -181,7 +181,7 @@ fn count(frame: &Frame<Bytes>, exchange: &mut Exchange, lease: &mut Lease) {
         exchange.enrolment.count_late_error();
         exchange.count_grpc_error(exchange.status);
         if grpc::blames_endpoint(trailers) {
-            lease.conclude(Outcome::ServerError);
+            lease.conclude(AttemptResult::ServerError);
         }
     }
 }

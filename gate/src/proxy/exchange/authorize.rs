@@ -9,7 +9,7 @@ use super::{
     decision::{self, Admitted, Forwarder, rewrite},
     head::{INVALID_HOST, is_host_of},
     headers::X_FORWARDED_HOST,
-    refusal::Refusal,
+    refusal::ErrorResponse,
     respond,
     state::Exchange,
 };
@@ -42,7 +42,7 @@ const MAX_LABEL_CHARACTERS: usize = 15;
 pub(super) async fn decide(
     exchange: &mut Exchange,
     head: &mut Parts,
-) -> Result<Response<Content>, Refusal> {
+) -> Result<Response<Content>, ErrorResponse> {
     let own_method = head.method.clone();
     exchange.log_flag("is_subrequest");
     let (host, target) =
@@ -93,7 +93,7 @@ pub(super) async fn decide(
 }
 
 /// Gives a subrequest the method and the target that it describes. Returns the host, and that target as it was sent.
-fn describe(head: &mut Parts) -> Result<(String, String), Refusal> {
+fn describe(head: &mut Parts) -> Result<(String, String), ErrorResponse> {
     head.method = single(&head.headers, "x-forwarded-method")?;
     let host: String = single(&head.headers, X_FORWARDED_HOST.as_str())?;
     let target: String = single(&head.headers, "x-forwarded-uri")?;
@@ -107,7 +107,7 @@ fn describe(head: &mut Parts) -> Result<(String, String), Refusal> {
 }
 
 /// Returns a fixed response, unless the proxy would take it for a permission to forward the request.
-fn unless_permission(response: Response<Content>) -> Result<Response<Content>, Refusal> {
+fn unless_permission(response: Response<Content>) -> Result<Response<Content>, ErrorResponse> {
     if response.status().is_success() {
         return Err(fixed_response());
     }
@@ -115,7 +115,7 @@ fn unless_permission(response: Response<Content>) -> Result<Response<Content>, R
 }
 
 /// Refuses a preflight that must not reach the service. The gate would respond itself, but the proxy forwards it.
-fn check_preflight(exchange: &Exchange) -> Result<(), Refusal> {
+fn check_preflight(exchange: &Exchange) -> Result<(), ErrorResponse> {
     match exchange.route() {
         Some(route) if !route.admits_address(exchange.address) => {
             Err(admission::Refusal::OUTSIDER.into())
@@ -125,8 +125,8 @@ fn check_preflight(exchange: &Exchange) -> Result<(), Refusal> {
     }
 }
 
-fn fixed_response() -> Refusal {
-    Refusal::new(StatusCode::FORBIDDEN, "fixed_response")
+fn fixed_response() -> ErrorResponse {
+    ErrorResponse::new(StatusCode::FORBIDDEN, "fixed_response")
         .because("the route has a fixed response, which only the gate can send")
 }
 
@@ -160,8 +160,8 @@ fn ambiguity(
 }
 
 /// Returns the refusal of a request that a service could read otherwise. nginx would turn 400 into 500.
-fn ambiguous(detail: &str) -> Refusal {
-    Refusal::new(StatusCode::FORBIDDEN, "malformed").because(detail)
+fn ambiguous(detail: &str) -> ErrorResponse {
+    ErrorResponse::new(StatusCode::FORBIDDEN, "malformed").because(detail)
 }
 
 /// Returns a target from its path on. `parsed` is the same target.
@@ -192,13 +192,13 @@ fn may_be_secret(name: &str, parts: &[HeaderPart]) -> bool {
 }
 
 /// Parses a header. If it has several lines, one of them may be the client's.
-fn single<T: std::str::FromStr>(headers: &HeaderMap, name: &str) -> Result<T, Refusal> {
+fn single<T: std::str::FromStr>(headers: &HeaderMap, name: &str) -> Result<T, ErrorResponse> {
     let mut lines = headers.get_all(name).into_iter().map(HeaderValue::as_bytes);
     let only = lines.next().filter(|_| lines.next().is_none());
     let parsed = only.and_then(|line| str::from_utf8(line).ok()?.parse().ok());
     parsed.ok_or_else(|| invalid(name))
 }
 
-fn invalid(name: &str) -> Refusal {
-    Refusal::malformed(format!("the proxy must send one valid {name}"))
+fn invalid(name: &str) -> ErrorResponse {
+    ErrorResponse::malformed(format!("the proxy must send one valid {name}"))
 }

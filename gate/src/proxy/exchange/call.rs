@@ -11,7 +11,7 @@ use http_body::Body as _;
 use http_body_util::BodyExt as _;
 
 use super::{
-    answer::Content, forward::Protocol, headers, hints::Hints, refusal::Refusal,
+    answer::Content, forward::Protocol, headers, hints::Hints, refusal::ErrorResponse,
     timeouts::Timeouts, upgrade,
 };
 use crate::proxy::{
@@ -20,7 +20,7 @@ use crate::proxy::{
     upstream::{
         link::{Failure, NoLink},
         pool::{Lease, Pools},
-        service::{Outcome, Service, Target},
+        service::{AttemptResult, Service, Target},
         upload::Upload,
     },
 };
@@ -66,7 +66,7 @@ enum Attempt {
 
 impl Call<'_> {
     /// Sends the request, and once more if that is safe and may help.
-    pub(super) async fn run(&mut self) -> Result<Response<Content>, Refusal> {
+    pub(super) async fn run(&mut self) -> Result<Response<Content>, ErrorResponse> {
         // An empty body of HTTP/2 may still grow, and then the service must not have a request.
         if !self.upload.is_end_stream() && self.upload.size_hint().exact() == Some(0) {
             self.upload.frame().await.transpose()?;
@@ -85,7 +85,7 @@ impl Call<'_> {
         &mut self,
         mut last: Attempt,
         is_repeatable: bool,
-    ) -> Result<Response<Content>, Refusal> {
+    ) -> Result<Response<Content>, ErrorResponse> {
         if let Some(next) = self.next_target(&last, is_repeatable) {
             drop(last);
             let stays = next.id == self.target.id;
@@ -98,7 +98,7 @@ impl Call<'_> {
                 last = self.retry(other).await?;
             }
         }
-        let failure = |reason| Refusal::new(StatusCode::BAD_GATEWAY, reason);
+        let failure = |reason| ErrorResponse::new(StatusCode::BAD_GATEWAY, reason);
         match last {
             Attempt::Answered(response, lease)
                 if response.status() != StatusCode::SWITCHING_PROTOCOLS =>
@@ -112,12 +112,14 @@ impl Call<'_> {
             Attempt::Broken { .. } => Err(failure("broken")),
             Attempt::Unprocessed { .. } => Err(failure("unprocessed")),
             Attempt::Unsent(NoLink::Unreachable) => Err(failure("unreachable")),
-            Attempt::Unsent(NoLink::Exhausted) => Err(Refusal::unavailable("no_connection", 1)
-                .because("the gate has too many connections to services")),
+            Attempt::Unsent(NoLink::Exhausted) => {
+                Err(ErrorResponse::unavailable("no_connection", 1)
+                    .because("the gate has too many connections to services"))
+            }
         }
     }
 
-    async fn retry(&mut self, next: Arc<Target>) -> Result<Attempt, Refusal> {
+    async fn retry(&mut self, next: Arc<Target>) -> Result<Attempt, ErrorResponse> {
         self.target = match self.slot.take_if(|slot| slot.endpoint != next.id) {
             Some(slot) => self.change_slot(*slot).await?,
             None => next,
@@ -127,7 +129,7 @@ impl Call<'_> {
     }
 
     /// Gives a slot up, and returns another endpoint once the request has a slot there.
-    async fn change_slot(&mut self, slot: Slot) -> Result<Arc<Target>, Refusal> {
+    async fn change_slot(&mut self, slot: Slot) -> Result<Arc<Target>, ErrorResponse> {
         let moving = slot.move_on(self.affinity, self.timeouts.client_deadline());
         let slot = self.timeouts.restart_after(moving).await?;
         let target = self.service.target(slot.endpoint);
@@ -190,7 +192,7 @@ impl Call<'_> {
     }
 
     /// Fails if the client's body does. With `keeps_head`, another attempt may follow any result.
-    async fn attempt(&mut self, keeps_head: bool) -> Result<Attempt, Refusal> {
+    async fn attempt(&mut self, keeps_head: bool) -> Result<Attempt, ErrorResponse> {
         let is_http2 = self.protocol.uses_http2(&self.target);
         let was_sent = *self.is_sent;
         // Each further round has used up a closed connection of the pool.
@@ -254,19 +256,19 @@ impl Call<'_> {
                 if response.status().is_server_error()
                     || is_grpc && grpc::blames_endpoint(response.headers())
                 {
-                    Outcome::ServerError
+                    AttemptResult::ServerError
                 } else if is_grpc {
                     return lease.defer_outcome(self.service.clone());
                 } else {
                     // Only a failure needs the exact time.
                     return self
                         .service
-                        .record(&self.target, Outcome::Answered, self.begun);
+                        .record(&self.target, AttemptResult::Answered, self.begun);
                 }
             }
             Attempt::Unsent(NoLink::Exhausted) | Attempt::Unprocessed { .. } => return,
-            Attempt::Unsent(NoLink::Unreachable) => Outcome::Unreachable,
-            Attempt::Broken { .. } => Outcome::Broken,
+            Attempt::Unsent(NoLink::Unreachable) => AttemptResult::Unreachable,
+            Attempt::Broken { .. } => AttemptResult::Broken,
         };
         self.service.record(&self.target, outcome, Instant::now());
     }

@@ -13,7 +13,7 @@ use http::{
 use weir_model::requests::{Cors, Route};
 use weir_routing::matches_origin;
 
-use super::refusal::Refusal;
+use super::refusal::ErrorResponse;
 
 /// The gate's own headers, which scripts may always read.
 const EXPOSED: &str = "ratelimit, ratelimit-policy, retry-after, www-authenticate, x-request-id";
@@ -33,11 +33,10 @@ pub(super) fn asked_method(head: &Parts) -> Option<&str> {
 }
 
 /// Returns the headers that only the answer to a preflight has.
-pub(super) fn preflight(cors: &Cors, asked: &HeaderMap) -> Result<HeaderMap, Refusal> {
+pub(super) fn preflight(cors: &Cors, asked: &HeaderMap) -> Result<HeaderMap, ErrorResponse> {
     if allowed(cors, asked.get(ORIGIN)).is_none() {
-        return Err(
-            Refusal::new(StatusCode::FORBIDDEN, "origin").because("this origin is not allowed")
-        );
+        return Err(ErrorResponse::new(StatusCode::FORBIDDEN, "origin")
+            .because("this origin is not allowed"));
     }
     let mut headers = HeaderMap::new();
     for method in asked.get_all(ACCESS_CONTROL_REQUEST_METHOD) {

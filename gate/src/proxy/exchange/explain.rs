@@ -9,7 +9,7 @@ use weir_model::requests::Route;
 use super::{
     cors,
     decision::plan::{Plan, plan},
-    refusal::Refusal,
+    refusal::ErrorResponse,
     slot,
     templates::MissingSecret,
     treatment::Treatment,
@@ -145,12 +145,12 @@ impl Explanation {
             }
             _ => Treatment::default(),
         };
-        let refusal = (admission.refusal.take().map(Refusal::from))
+        let refusal = (admission.refusal.take().map(ErrorResponse::from))
             .or(found.err())
             .or_else(|| oversized_body(route?, &headers))
             .or_else(|| missing_secret(policy, index?))
-            .or(is_throttled.then(|| Refusal::unavailable("throttled", 0)))
-            .or(has_no_endpoint.then(|| Refusal::unavailable("no_endpoint", 0)));
+            .or(is_throttled.then(|| ErrorResponse::unavailable("throttled", 0)))
+            .or(has_no_endpoint.then(|| ErrorResponse::unavailable("no_endpoint", 0)));
         Self {
             policy_version: policy.document.version,
             route: named.map(|index| policy.requests.routes[index].name.clone()),
@@ -188,23 +188,23 @@ fn flags(policy: &Policy, route: &Route, enrolment: &Enrolment) -> BTreeMap<Stri
     route.flags().filter_map(value).collect()
 }
 
-fn oversized_body(route: &Route, headers: &HeaderMap) -> Option<Refusal> {
+fn oversized_body(route: &Route, headers: &HeaderMap) -> Option<ErrorResponse> {
     (route.service().is_some() && content_length(headers)? > route.max_body_bytes?)
         .then(|| UploadError::TooLarge.into())
 }
 
-fn missing_secret(policy: &Policy, route: usize) -> Option<Refusal> {
+fn missing_secret(policy: &Policy, route: usize) -> Option<ErrorResponse> {
     let name = policy.headers[route].missing_secret()?;
     Some(
-        Refusal::from(MissingSecret)
+        ErrorResponse::from(MissingSecret)
             .because(format!("the gate lacks the secret \"{name}\"; see its log")),
     )
 }
 
 impl DescribedRequest {
-    fn head(&self) -> Result<Parts, Refusal> {
+    fn head(&self) -> Result<Parts, ErrorResponse> {
         let (mut head, ()) = Request::new(()).into_parts();
-        head.method = self.method.parse().map_err(Refusal::malformed)?;
+        head.method = self.method.parse().map_err(ErrorResponse::malformed)?;
         head.uri = self.url.clone();
         head.headers = self.headers.clone();
         Ok(head)

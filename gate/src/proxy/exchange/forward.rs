@@ -20,7 +20,7 @@ use super::{
     answer::Content,
     call::Call,
     prompt,
-    refusal::Refusal,
+    refusal::ErrorResponse,
     slot::{self, Slot},
     state::Exchange,
     timeouts::{Expired, Timeouts},
@@ -31,7 +31,7 @@ use crate::{
         body::Inbound,
         policy::Policy,
         upstream::{
-            service::{Outcome, Target},
+            service::{AttemptResult, Target},
             upload::Upload,
         },
         watch::Phase,
@@ -44,7 +44,7 @@ use crate::{
 const WITHHELD_BODY: Duration = Duration::from_secs(1);
 
 /// The end of the wait for the head of a response.
-type Ending = Result<Result<Response<Content>, Refusal>, Expired>;
+type Ending = Result<Result<Response<Content>, ErrorResponse>, Expired>;
 
 /// The kind of a request, which selects the version of HTTP towards the service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,7 +84,7 @@ pub(super) async fn forward(
     head: &mut Parts,
     body: &mut Option<Inbound>,
     protocol: Protocol<'_>,
-) -> Result<Response<Content>, Refusal> {
+) -> Result<Response<Content>, ErrorResponse> {
     let start = exchange.body_read_at.unwrap_or(exchange.begun);
     let mut timeouts = Timeouts::new(exchange.begun, start, route, &head.headers);
     let permit = match &policy.throttles[service] {
@@ -158,9 +158,9 @@ pub(super) async fn forward(
         exchange.note_end_by_client();
     }
     if matches!(result, Err(Expired::Route)) && !exchange.is_ended_by_client {
-        service.record(&target, Outcome::Timeout, Instant::now());
+        service.record(&target, AttemptResult::Timeout, Instant::now());
     }
-    let mut response = result.map_err(|_| Refusal::timeout())??;
+    let mut response = result.map_err(|_| ErrorResponse::timeout())??;
     begin_download(exchange, route, head.version, &upload, &mut response);
     Ok(response)
 }
@@ -195,10 +195,10 @@ fn is_ended_by_client(
     }
 }
 
-fn no_endpoint(exchange: &mut Exchange, permit: Option<Permit>) -> Refusal {
+fn no_endpoint(exchange: &mut Exchange, permit: Option<Permit>) -> ErrorResponse {
     exchange.pass.refund();
     if let Some(permit) = permit {
-        permit.finish(throttle::Outcome::Failed);
+        permit.finish(throttle::Completion::Failed);
     }
     NoSlot::NoEndpoint.into()
 }
@@ -210,7 +210,7 @@ async fn take_slot(
     route: &Route,
     affinity: Option<u64>,
     timeouts: &Timeouts,
-) -> Result<u64, Refusal> {
+) -> Result<u64, ErrorResponse> {
     let customer = slot::customer(exchange.pass.identity(), exchange.address);
     let wish = Wish {
         affinity,
@@ -227,7 +227,7 @@ async fn pass_throttle(
     throttle: &Arc<Throttle>,
     route: &Route,
     deadline: Instant,
-) -> Result<Permit, Refusal> {
+) -> Result<Permit, ErrorResponse> {
     let customer = slot::customer(exchange.pass.identity(), exchange.address);
     let acquired = throttle.acquire(route.priority, customer, deadline).await;
     acquired.map_err(|refusal| {
@@ -249,14 +249,14 @@ where
         result
     } else {
         // A stream that waits for its first event is no load.
-        slot.finish(throttle::Outcome::Failed);
+        slot.finish(throttle::Completion::Failed);
         return call.await;
     };
     slot.finish(match &result {
-        Ok(Ok(response)) => throttle::outcome_of(response.status(), response.headers()),
-        Ok(Err(_)) => throttle::Outcome::Failed,
-        Err(Expired::Route) => throttle::Outcome::Overloaded,
-        Err(Expired::Other) => throttle::Outcome::Abandoned,
+        Ok(Ok(response)) => throttle::completion_of(response.status(), response.headers()),
+        Ok(Err(_)) => throttle::Completion::Failed,
+        Err(Expired::Route) => throttle::Completion::Overloaded,
+        Err(Expired::Other) => throttle::Completion::Abandoned,
     });
     result
 }

@@ -6,7 +6,7 @@ use http::{
     request::Parts,
 };
 
-use super::refusal::Refusal;
+use super::refusal::ErrorResponse;
 use crate::fields::dashed;
 
 /// The detail of the refusal of a request that fails [`is_host_of`].
@@ -28,10 +28,10 @@ const LINE_OVERHEAD_BYTES: usize = 4;
 pub(super) const COMMON_METHODS: &str = "DELETE, GET, HEAD, OPTIONS, PATCH, POST, PUT";
 
 /// Checks sizes and framing, and returns the host. That is empty if a request in HTTP/1.0 names none.
-pub(super) fn check(head: &Parts) -> Result<HeaderValue, Refusal> {
+pub(super) fn check(head: &Parts) -> Result<HeaderValue, ErrorResponse> {
     let (headers, target) = (&head.headers, head.uri.path_and_query());
     if target.is_some_and(|target| target.as_str().len() > MAX_URI_BYTES) {
-        return Err(Refusal::new(StatusCode::URI_TOO_LONG, "uri_too_long"));
+        return Err(ErrorResponse::new(StatusCode::URI_TOO_LONG, "uri_too_long"));
     }
     let (mut bytes, mut hosts, mut lengths, mut codings) = (0, 0, 0, 0);
     let (mut host, mut is_chunked) = (None, true);
@@ -48,13 +48,13 @@ pub(super) fn check(head: &Parts) -> Result<HeaderValue, Refusal> {
         }
     }
     if codings > 1 || !is_chunked || lengths > 1 {
-        return Err(Refusal::malformed(
+        return Err(ErrorResponse::malformed(
             "a body has one Content-Length, or is only chunked",
         ));
     }
     if bytes > MAX_HEADER_BYTES || headers.len() > MAX_HEADERS {
         let status = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
-        return Err(Refusal::new(status, "headers_too_large"));
+        return Err(ErrorResponse::new(status, "headers_too_large"));
     }
     let host = match (host, head.uri.authority()) {
         _ if hosts > 1 => None,
@@ -68,16 +68,16 @@ pub(super) fn check(head: &Parts) -> Result<HeaderValue, Refusal> {
         }
         (None, _) => None,
     };
-    host.ok_or_else(|| Refusal::malformed(INVALID_HOST))
+    host.ok_or_else(|| ErrorResponse::malformed(INVALID_HOST))
 }
 
 /// Refuses the methods that would open a tunnel, or mirror credentials.
-pub(super) fn check_method(method: &str) -> Result<(), Refusal> {
+pub(super) fn check_method(method: &str) -> Result<(), ErrorResponse> {
     if ["CONNECT", "TRACE"]
         .iter()
         .any(|name| name.eq_ignore_ascii_case(method))
     {
-        return Err(Refusal::not_allowed(COMMON_METHODS));
+        return Err(ErrorResponse::not_allowed(COMMON_METHODS));
     }
     Ok(())
 }

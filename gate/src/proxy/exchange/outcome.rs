@@ -5,15 +5,23 @@ use std::time::Duration;
 use http::HeaderMap;
 use weir_experiment::Outcome;
 
-use crate::proxy::{grpc, report::figures::Verdict};
+use crate::proxy::{grpc, report::figures::Disposition};
 
 /// Returns the outcome at the head of an answer. A client that has left before it counts as a reset.
-pub(super) fn of(status: u16, verdict: Verdict, headers: &HeaderMap, waited: Duration) -> Outcome {
-    let is_refused = matches!(verdict, Verdict::Refused(_));
+pub(super) fn of(
+    status: u16,
+    verdict: Disposition,
+    headers: &HeaderMap,
+    waited: Duration,
+) -> Outcome {
+    let is_refused = matches!(verdict, Disposition::Refused(_));
     // A limit may refuse with a status of its own.
-    let is_throttled = matches!(verdict, Verdict::Refused("over_limit" | "too_many_waiting"));
+    let is_throttled = matches!(
+        verdict,
+        Disposition::Refused("over_limit" | "too_many_waiting")
+    );
     let is_error = status >= 500 && !is_throttled
-        || matches!(verdict, Verdict::Failed(_))
+        || matches!(verdict, Disposition::Failed(_))
         || has_grpc_error(headers);
     Outcome {
         is_error,
@@ -39,7 +47,7 @@ mod tests {
 
     #[test]
     fn each_answer_counts_for_its_metrics() {
-        use Verdict::{Admitted, Failed, Refused};
+        use Disposition::{Admitted, Failed, Refused};
         for (status, verdict, grpc_status, expected) in [
             (200, Admitted, None, "good latency"),
             (404, Admitted, None, "good latency"),

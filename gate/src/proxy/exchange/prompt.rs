@@ -4,7 +4,7 @@ use std::pin::pin;
 
 use http::Response;
 
-use super::{answer::Content, call::Call, refusal::Refusal};
+use super::{answer::Content, call::Call, refusal::ErrorResponse};
 use crate::{admission::Pass, proxy::upstream::checkpoint::Checkpoint};
 
 /// Runs a call, and charges each part of its body before the service gets it.
@@ -13,7 +13,7 @@ use crate::{admission::Pass, proxy::upstream::checkpoint::Checkpoint};
 pub(super) async fn charge_during(
     call: &mut Call<'_>,
     pass: &mut Pass,
-) -> Result<Response<Content>, Refusal> {
+) -> Result<Response<Content>, ErrorResponse> {
     let (checkpoint, mut parts) = Checkpoint::new();
     call.upload.set_checkpoint(checkpoint);
     let mut running = pin!(call.run());
@@ -26,7 +26,7 @@ pub(super) async fn charge_during(
         let is_refundable = forwarded != Forwarded::Complete;
         if let Err(refusal) = pass.charge_prompt(part.total_bytes, is_refundable).await {
             part.refuse();
-            let mut refusal = Refusal::from(refusal);
+            let mut refusal = ErrorResponse::from(refusal);
             refusal.is_after_request = !is_refundable;
             return Err(refusal);
         }

@@ -8,14 +8,14 @@ use weir_model::requests::ErrorPage;
 
 use crate::{
     admission::{self, RefusalContent},
-    proxy::{grpc, report::figures::Verdict, upstream::upload::UploadError},
+    proxy::{grpc, report::figures::Disposition, upstream::upload::UploadError},
     text::{Append as _, append_json},
     throttle::NoSlot,
 };
 
 /// An answer that the gate gives in place of a service.
 #[derive(Debug)]
-pub(crate) struct Refusal {
+pub(crate) struct ErrorResponse {
     pub(crate) status: StatusCode,
     /// The label in metrics and logs.
     pub(crate) reason: &'static str,
@@ -29,7 +29,7 @@ pub(crate) struct Refusal {
     body: Option<Box<(HeaderValue, String)>>,
 }
 
-impl Refusal {
+impl ErrorResponse {
     pub(super) const fn new(status: StatusCode, reason: &'static str) -> Self {
         Self {
             status,
@@ -89,10 +89,12 @@ impl Refusal {
         self
     }
 
-    pub(super) const fn verdict(&self) -> Verdict {
+    pub(super) const fn verdict(&self) -> Disposition {
         match self.status {
-            StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT => Verdict::Failed(self.reason),
-            _ => Verdict::Refused(self.reason),
+            StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT => {
+                Disposition::Failed(self.reason)
+            }
+            _ => Disposition::Refused(self.reason),
         }
     }
 
@@ -158,7 +160,7 @@ pub(super) const fn grpc_code(status: StatusCode) -> Option<u16> {
     })
 }
 
-impl From<admission::Refusal> for Refusal {
+impl From<admission::Refusal> for ErrorResponse {
     fn from(refusal: admission::Refusal) -> Self {
         let (detail, body) = match refusal.content.map(|content| *content) {
             Some(RefusalContent::Detail(detail)) => (Some(detail), None),
@@ -177,7 +179,7 @@ impl From<admission::Refusal> for Refusal {
     }
 }
 
-impl From<NoSlot> for Refusal {
+impl From<NoSlot> for ErrorResponse {
     fn from(cause: NoSlot) -> Self {
         match cause {
             NoSlot::NoEndpoint => {
@@ -189,7 +191,7 @@ impl From<NoSlot> for Refusal {
     }
 }
 
-impl From<UploadError> for Refusal {
+impl From<UploadError> for ErrorResponse {
     fn from(error: UploadError) -> Self {
         let refusal = match error {
             UploadError::TooLarge => Self::new(StatusCode::PAYLOAD_TOO_LARGE, "body_too_large"),

@@ -21,7 +21,7 @@ use super::{
     respond,
     state::{Client, Exchange},
 };
-use crate::proxy::{body::Inbound, report::figures::Verdict, watch::Watch};
+use crate::proxy::{body::Inbound, report::figures::Disposition, watch::Watch};
 
 /// The most that is read of a refused body, to keep its connection. With more, it is closed.
 const MAX_DISCARDED_BYTES: u64 = 64 << 10;
@@ -110,7 +110,7 @@ pub(crate) fn handle(
                 if is_grpc && has_grpc_error(response.headers()) {
                     exchange.count_grpc_error(status.as_u16());
                 }
-                return finish(exchange, &method, status, Verdict::Admitted, response);
+                return finish(exchange, &method, status, Disposition::Admitted, response);
             }
             Err(refusal) => refusal,
         };
@@ -146,7 +146,7 @@ fn finish(
     mut exchange: Box<Exchange>,
     method: &Method,
     status: StatusCode,
-    verdict: Verdict,
+    verdict: Disposition,
     mut response: Response<Content>,
 ) -> Response<Answer> {
     exchange.answer(status, verdict, response.headers_mut());

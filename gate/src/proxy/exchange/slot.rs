@@ -7,7 +7,7 @@ use tokio::time::timeout;
 use crate::{
     admission::{Identity, client_network},
     proxy::upstream::upload::UploadReport,
-    throttle::{Outcome, Permit},
+    throttle::{Completion, Permit},
 };
 
 /// The time for which a slot waits for the client's body, in all. Then the request goes on without it.
@@ -37,7 +37,7 @@ impl Slot {
     pub(super) async fn during<F: Future + Unpin>(&mut self, mut call: F) -> F::Output {
         while let Some(upload) = &self.upload {
             if upload.waited() >= MAX_UPLOAD_WAIT {
-                self.finish(Outcome::Failed);
+                self.finish(Completion::Failed);
             } else if let Ok(output) = timeout(UPLOAD_INTERVAL, &mut call).await {
                 return output;
             }
@@ -46,14 +46,14 @@ impl Slot {
     }
 
     /// Frees the slot, unless that is done.
-    pub(super) fn finish(&mut self, mut outcome: Outcome) {
+    pub(super) fn finish(&mut self, mut outcome: Completion) {
         let Some(mut permit) = self.permit.take() else {
             return;
         };
         if let Some(upload) = self.upload.take() {
             permit.discount(upload.waited());
-            if upload.is_waiting() && outcome != Outcome::Overloaded {
-                outcome = Outcome::Failed;
+            if upload.is_waiting() && outcome != Completion::Overloaded {
+                outcome = Completion::Failed;
             }
         }
         permit.finish(outcome);
@@ -62,7 +62,7 @@ impl Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.finish(Outcome::Abandoned);
+        self.finish(Completion::Abandoned);
     }
 }
 

@@ -22,7 +22,7 @@ use super::{
     decision::plan::MAX_OVERRIDING_METHODS,
     headers::{self, X_REQUEST_ID},
     outcome,
-    refusal::Refusal,
+    refusal::ErrorResponse,
 };
 use crate::{
     admission::{self, Arrival, Head, Identity, Pass},
@@ -33,7 +33,7 @@ use crate::{
         client::address::{self, Peer},
         policy::Policy,
         report::{
-            figures::{RouteFigures, Verdict},
+            figures::{Disposition, RouteFigures},
             line::Line,
         },
         upstream::upload::UploadReport,
@@ -99,7 +99,7 @@ pub(super) struct Exchange {
     /// The bytes of the answer's body so far.
     pub(super) bytes: u64,
     /// The treatment of the request, from the head of its response on.
-    verdict: Option<Verdict>,
+    verdict: Option<Disposition>,
     /// The status in the log, once the request is counted.
     pub(super) status: u16,
     line: Option<Line>,
@@ -236,8 +236,9 @@ impl Exchange {
         }
     }
 
-    pub(super) fn policy(&self) -> Result<Arc<Policy>, Refusal> {
-        let missing = || Refusal::unavailable("no_policy", 1).because("the gate has no policy yet");
+    pub(super) fn policy(&self) -> Result<Arc<Policy>, ErrorResponse> {
+        let missing =
+            || ErrorResponse::unavailable("no_policy", 1).because("the gate has no policy yet");
         self.policy.clone().ok_or_else(missing)
     }
 
@@ -287,7 +288,7 @@ impl Exchange {
         decision: Result<Pass, admission::Refusal>,
         method: &Method,
         uri: &Uri,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ErrorResponse> {
         if self.enrolment.takes_part() {
             self.enrolment.set_target((method, uri.path()));
         }
@@ -337,7 +338,7 @@ impl Exchange {
     }
 
     /// Reports a refusal to the access log and to the readers of `weir tail`.
-    pub(super) fn report_refusal(&mut self, refusal: &Refusal, head: Option<&Parts>) {
+    pub(super) fn report_refusal(&mut self, refusal: &ErrorResponse, head: Option<&Parts>) {
         if let Some(limit) = &refusal.limit {
             self.log("limit", limit);
         }
@@ -371,7 +372,12 @@ impl Exchange {
     }
 
     /// Adds the gate's headers to the head of the answer, and counts the request.
-    pub(super) fn answer(&mut self, status: StatusCode, verdict: Verdict, headers: &mut HeaderMap) {
+    pub(super) fn answer(
+        &mut self,
+        status: StatusCode,
+        verdict: Disposition,
+        headers: &mut HeaderMap,
+    ) {
         if !self.is_ended_by_client {
             self.pass.begin_answer(status, headers);
         }
@@ -402,7 +408,7 @@ impl Exchange {
         self.count(status.as_u16(), verdict, headers);
     }
 
-    fn count(&mut self, status: u16, verdict: Verdict, headers: &HeaderMap) {
+    fn count(&mut self, status: u16, verdict: Disposition, headers: &HeaderMap) {
         self.status = status;
         let waited = self.begun.elapsed();
         if self.enrolment.takes_part() {
@@ -414,7 +420,7 @@ impl Exchange {
             line.add_text("route", &policy.requests.routes[index].name);
         }
         line.add_number("status", status.into());
-        if let Verdict::Refused(reason) | Verdict::Failed(reason) = verdict {
+        if let Disposition::Refused(reason) | Disposition::Failed(reason) = verdict {
             line.add_text("reason", reason);
         }
     }
@@ -438,7 +444,7 @@ impl Exchange {
         let usage = self.client.usage()?;
         let route = &self.policy.as_ref()?.requests.routes[self.route?];
         let sums = match self.verdict {
-            Some(Verdict::Refused(
+            Some(Disposition::Refused(
                 "over_limit" | "too_many_waiting" | "too_many_keys" | "limit_unavailable"
                 | "throttled",
             )) => Sums::REFUSAL,
@@ -469,11 +475,11 @@ impl Exchange {
     }
 
     #[cold]
-    fn count_cut_off(&mut self, verdict: Verdict, cause: Cause) {
+    fn count_cut_off(&mut self, verdict: Disposition, cause: Cause) {
         self.figures().count_cut_off(cause);
         self.log_flag("is_cut_off");
         // The line of a refusal has its reason already.
-        if verdict == Verdict::Admitted {
+        if verdict == Disposition::Admitted {
             self.log("reason", cause.reason());
         }
     }
@@ -503,7 +509,7 @@ impl Drop for Exchange {
             }
             self.count(
                 cause.status(),
-                Verdict::Failed(cause.reason()),
+                Disposition::Failed(cause.reason()),
                 &HeaderMap::new(),
             );
         }

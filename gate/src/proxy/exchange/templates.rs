@@ -6,7 +6,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Uri, header::HOST};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use weir_model::requests::{HeaderChanges, HeaderPart, Route};
 
-use super::{decision::rewrite::UNKNOWN_HOST, refusal::Refusal, state::Exchange};
+use super::{decision::rewrite::UNKNOWN_HOST, refusal::ErrorResponse, state::Exchange};
 use crate::{
     admission::{Identity, Pass},
     experiments::{Enrolment, FlagArms, Flags},
@@ -119,7 +119,7 @@ impl RouteHeaders {
 #[derive(Debug)]
 pub(super) struct MissingSecret;
 
-impl From<MissingSecret> for Refusal {
+impl From<MissingSecret> for ErrorResponse {
     fn from(_: MissingSecret) -> Self {
         Self::unavailable("no_secret", 1)
             .because("the gate lacks a secret of this route; see its log")

@@ -6,7 +6,7 @@ use http::{Request, StatusCode};
 
 use super::{
     head::MAX_URI_BYTES,
-    refusal::Refusal,
+    refusal::ErrorResponse,
     state::{Client, Exchange},
 };
 use crate::proxy::{simple, watch::Watch};
@@ -25,16 +25,16 @@ pub(crate) fn refuse(
     let is_target_too_long = target.is_some_and(|target| target.len() > MAX_URI_BYTES);
     let refusal = match error.to_string() {
         _ if error.is_parse_too_large() && is_target_too_long => {
-            Refusal::new(StatusCode::URI_TOO_LONG, "uri_too_long")
+            ErrorResponse::new(StatusCode::URI_TOO_LONG, "uri_too_long")
         }
-        _ if error.is_parse_too_large() => Refusal::new(
+        _ if error.is_parse_too_large() => ErrorResponse::new(
             StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
             "headers_too_large",
         ),
-        cause if cause.contains("URI") => Refusal::malformed(format!(
+        cause if cause.contains("URI") => ErrorResponse::malformed(format!(
             "{cause}; percent-encode quotation marks, angle brackets and control characters"
         )),
-        cause => Refusal::malformed(cause),
+        cause => ErrorResponse::malformed(cause),
     };
     let mut exchange = begin(client, watch);
     exchange.report_refusal(&refusal, None);

@@ -19,7 +19,7 @@ pub(super) const DURATION_BOUNDS: [u64; 13] = [
     5_000_000, 15_000_000,
 ];
 
-/// The reasons of [`Verdict::Refused`].
+/// The reasons of [`Disposition::Refused`].
 pub(super) const REFUSALS: &[&str] = &[
     "address_not_allowed",
     "ambiguous_path",
@@ -52,7 +52,7 @@ pub(super) const REFUSALS: &[&str] = &[
     "uri_too_long",
     "wrong_credential",
 ];
-/// The reasons of [`Verdict::Failed`].
+/// The reasons of [`Disposition::Failed`].
 pub(super) const FAILURES: &[&str] = &[
     "broken",
     "cancelled",
@@ -68,7 +68,7 @@ pub(super) const FAILURES: &[&str] = &[
 
 /// The treatment of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Verdict {
+pub(crate) enum Disposition {
     /// It got the answer that it asked for, with any status.
     Admitted,
     /// The gate did not let it pass, for this reason.
@@ -77,7 +77,7 @@ pub(crate) enum Verdict {
     Failed(&'static str),
 }
 
-impl Verdict {
+impl Disposition {
     const OVER_LIMIT: Self = Self::Refused("over_limit");
 
     fn has_listed_reason(self) -> bool {
@@ -100,7 +100,7 @@ pub(crate) struct RouteFigures {
     /// The refusals of limits. In a flood all threads count them, so they take no lock.
     over_limit: AtomicU64,
     /// The other verdicts. Reasons are constants, which bounds the map.
-    others: Mutex<BTreeMap<Verdict, u64>>,
+    others: Mutex<BTreeMap<Disposition, u64>>,
     /// The responses that ended after their head and before their end, by reason.
     cut_off: Mutex<BTreeMap<&'static str, u64>>,
     /// The requests for each of [`DURATION_BOUNDS`], and the slower ones.
@@ -110,12 +110,12 @@ pub(crate) struct RouteFigures {
 
 impl RouteFigures {
     /// Counts a request, with the time to the head of its answer.
-    pub(crate) fn count(&self, verdict: Verdict, status: u16, duration: Duration) {
+    pub(crate) fn count(&self, verdict: Disposition, status: u16, duration: Duration) {
         debug_assert!(verdict.has_listed_reason(), "{verdict:?} is not listed");
-        if verdict == Verdict::Admitted {
+        if verdict == Disposition::Admitted {
             self.admitted.fetch_add(1, Relaxed);
             self.count_status(status);
-        } else if verdict == Verdict::OVER_LIMIT {
+        } else if verdict == Disposition::OVER_LIMIT {
             self.over_limit.fetch_add(1, Relaxed);
         } else {
             *self.lock_others().entry(verdict).or_default() += 1;
@@ -124,7 +124,7 @@ impl RouteFigures {
         let bucket = DURATION_BOUNDS.partition_point(|&bound| bound < micros);
         self.durations[bucket].fetch_add(1, Relaxed);
         self.total_micros.fetch_add(micros, Relaxed);
-        if !matches!(verdict, Verdict::Refused(_)) {
+        if !matches!(verdict, Disposition::Refused(_)) {
             self.latency.count(micros);
         }
     }
@@ -144,16 +144,16 @@ impl RouteFigures {
         self.cut_off.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the count of each verdict that has occurred, except [`Verdict::Admitted`].
-    pub(super) fn others(&self) -> BTreeMap<Verdict, u64> {
+    /// Returns the count of each verdict that has occurred, except [`Disposition::Admitted`].
+    pub(super) fn others(&self) -> BTreeMap<Disposition, u64> {
         let mut others = self.lock_others().clone();
         if let count @ 1.. = self.over_limit.load(Relaxed) {
-            others.insert(Verdict::OVER_LIMIT, count);
+            others.insert(Disposition::OVER_LIMIT, count);
         }
         others
     }
 
-    fn lock_others(&self) -> MutexGuard<'_, BTreeMap<Verdict, u64>> {
+    fn lock_others(&self) -> MutexGuard<'_, BTreeMap<Disposition, u64>> {
         self.others.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

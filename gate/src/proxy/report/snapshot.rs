@@ -6,11 +6,11 @@ use serde::Serialize;
 use weir_gate_core::balancing::{Candidate as _, Standing};
 use weir_model::requests::Route;
 
-use super::figures::{GateFigures, RouteFigures, Verdict};
+use super::figures::{Disposition, GateFigures, RouteFigures};
 use crate::{
     proxy::{
         policy::Policy,
-        upstream::service::{Outcome, Service, clock},
+        upstream::service::{AttemptResult, Service, clock},
     },
     throttle::{self, Throttles},
 };
@@ -140,9 +140,9 @@ impl RouteSnapshot {
         };
         for (verdict, count) in figures.others() {
             match verdict {
-                Verdict::Refused(reason) => counts.refused.insert(reason, count),
-                Verdict::Failed(reason) => counts.failed.insert(reason, count),
-                Verdict::Admitted => None,
+                Disposition::Refused(reason) => counts.refused.insert(reason, count),
+                Disposition::Failed(reason) => counts.failed.insert(reason, count),
+                Disposition::Admitted => None,
             };
         }
         counts
@@ -167,7 +167,7 @@ impl ServiceSnapshot {
         Self {
             name: service.name.clone(),
             endpoints: endpoints.collect(),
-            attempts: Outcome::NAMES.into_iter().zip(attempts).collect(),
+            attempts: AttemptResult::NAMES.into_iter().zip(attempts).collect(),
             retries: service.retries.load(Relaxed),
         }
     }

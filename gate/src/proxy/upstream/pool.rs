@@ -20,7 +20,7 @@ use super::{
         http1::{Http1, announced_idle},
         http2::{Http2, MAX_STREAMS},
     },
-    service::{Outcome, Service, Target},
+    service::{AttemptResult, Service, Target},
     upload::Upload,
 };
 use crate::proxy::body::intake::Backlog;
@@ -343,7 +343,7 @@ impl Lease {
     }
 
     /// Counts a deferred attempt. Without this call it counts as answered.
-    pub(crate) fn conclude(&mut self, outcome: Outcome) {
+    pub(crate) fn conclude(&mut self, outcome: AttemptResult) {
         self.load.conclude(outcome);
     }
 }
@@ -364,7 +364,7 @@ impl Load {
         }
     }
 
-    fn conclude(&mut self, outcome: Outcome) {
+    fn conclude(&mut self, outcome: AttemptResult) {
         if let Some(service) = self.deferred.take() {
             service.record(&self.target, outcome, Instant::now());
         }
@@ -373,7 +373,7 @@ impl Load {
 
 impl Drop for Load {
     fn drop(&mut self) {
-        self.conclude(Outcome::Answered);
+        self.conclude(AttemptResult::Answered);
         self.target.health.end_request();
     }
 }

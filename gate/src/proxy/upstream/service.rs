@@ -34,7 +34,7 @@ pub(crate) fn clock(now: Instant) -> Duration {
 
 /// The result of one attempt at an endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Outcome {
+pub(crate) enum AttemptResult {
     Answered,
     ServerError,
     Unreachable,
@@ -42,7 +42,7 @@ pub(crate) enum Outcome {
     Timeout,
 }
 
-impl Outcome {
+impl AttemptResult {
     /// The labels in metrics, in the order of the variants.
     pub(crate) const NAMES: [&str; 5] = [
         "answered",
@@ -98,8 +98,8 @@ pub(crate) struct Service {
     /// True if that was the case after the last checks.
     was_open: AtomicBool,
     pub(crate) budget: RetryBudget,
-    /// The number of attempts for each [`Outcome`].
-    pub(crate) attempts: [AtomicU64; Outcome::NAMES.len()],
+    /// The number of attempts for each [`AttemptResult`].
+    pub(crate) attempts: [AtomicU64; AttemptResult::NAMES.len()],
     pub(crate) retries: AtomicU64,
 }
 
@@ -219,9 +219,9 @@ impl Service {
     }
 
     /// Counts an attempt, which may eject its endpoint.
-    pub(crate) fn record(&self, target: &Target, outcome: Outcome, now: Instant) {
+    pub(crate) fn record(&self, target: &Target, outcome: AttemptResult, now: Instant) {
         self.attempts[outcome as usize].fetch_add(1, Relaxed);
-        let has_failed = outcome != Outcome::Answered;
+        let has_failed = outcome != AttemptResult::Answered;
         if balancing::record_answer(&self.members.load(), &target.health, has_failed, clock(now)) {
             let (service, endpoint, seconds) = (&self.name, &target.url, EJECTION_TIME.as_secs());
             warn!(

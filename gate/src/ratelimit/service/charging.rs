@@ -3,7 +3,7 @@
 use prost_types::Struct;
 use weir_gate_core::{
     Outcome,
-    descriptors::{Count, Decision, Request, Status},
+    descriptors::{Count, CountedStatuses, Request, Status},
 };
 
 use crate::{
@@ -26,7 +26,7 @@ pub(super) async fn count(
     store(&outcomes, request, statuses);
     // A bucket counts no refused request, whichever limit has refused it.
     if charges.iter().any(is_bucket)
-        && Decision::new(request, statuses, options.quota_mode).is_over()
+        && CountedStatuses::new(request, statuses, options.quota_mode).is_over()
     {
         for (charge, outcome) in charges.iter().zip(&mut outcomes) {
             let has_counted = outcome.verdict == Verdict::Within && outcome.after > outcome.before;

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use prost_types::Struct;
-use weir_gate_core::descriptors::{Decision, Entry, Request, Selection, Status};
+use weir_gate_core::descriptors::{CountedStatuses, Entry, Request, Selection, Status};
 
 use crate::ratelimit::wire::Limits;
 
@@ -11,7 +11,7 @@ use crate::ratelimit::wire::Limits;
 pub(super) struct Explanation<'a> {
     pub limits: &'a Limits,
     pub request: &'a Request,
-    pub decision: &'a Decision<'a, Struct>,
+    pub decision: &'a CountedStatuses<'a, Struct>,
 }
 
 impl fmt::Display for Explanation<'_> {

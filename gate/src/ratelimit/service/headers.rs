@@ -3,14 +3,17 @@
 use std::collections::BTreeMap;
 
 use prost_types::Struct;
-use weir_gate_core::descriptors::{Decision, Rate, Status};
+use weir_gate_core::descriptors::{CountedStatuses, Rate, Status};
 
 use crate::ratelimit::{
     options::{HeaderNames, Options},
     wire::ratelimit::HeaderValue,
 };
 
-pub(super) fn for_client(options: &Options, decision: &Decision<'_, Struct>) -> Vec<HeaderValue> {
+pub(super) fn for_client(
+    options: &Options,
+    decision: &CountedStatuses<'_, Struct>,
+) -> Vec<HeaderValue> {
     let tightest = of_tightest(options.headers.as_ref(), decision).unwrap_or_default();
     if !options.per_unit_headers {
         return tightest;
@@ -18,13 +21,16 @@ pub(super) fn for_client(options: &Options, decision: &Decision<'_, Struct>) -> 
     per_unit(decision.statuses()).chain(tightest).collect()
 }
 
-pub(super) fn for_upstream(options: &Options, decision: &Decision<'_, Struct>) -> Vec<HeaderValue> {
+pub(super) fn for_upstream(
+    options: &Options,
+    decision: &CountedStatuses<'_, Struct>,
+) -> Vec<HeaderValue> {
     of_tightest(options.request_headers.as_ref(), decision).unwrap_or_default()
 }
 
 fn of_tightest(
     names: Option<&HeaderNames>,
-    decision: &Decision<'_, Struct>,
+    decision: &CountedStatuses<'_, Struct>,
 ) -> Option<Vec<HeaderValue>> {
     let names = names?;
     let status = decision.tightest()?;

@@ -12,7 +12,9 @@ use std::{
 use prost_types::Struct;
 use tokio::sync::watch;
 use tracing::{debug, error, info, warn};
-use weir_gate_core::descriptors::{Decision, Rate, Request, RequestError, Selection, Status};
+use weir_gate_core::descriptors::{
+    CountedStatuses, Rate, Request, RequestError, Selection, Status,
+};
 
 use self::explanation::Explanation;
 use super::{
@@ -173,7 +175,7 @@ impl Service {
         });
         let enrolment = (!arms.is_empty()).then(|| arms.select(request, &mut statuses));
         charging::count(&self.counting, &self.options, request, &mut statuses).await;
-        let decision = &Decision::new(request, &statuses, self.options.quota_mode);
+        let decision = &CountedStatuses::new(request, &statuses, self.options.quota_mode);
         self.record_hits(request, decision, counters);
         let answer = self.answer(request, decision);
         if let Some(enrolment) = enrolment {
@@ -192,7 +194,7 @@ impl Service {
     fn record_hits(
         &self,
         request: &Request,
-        decision: &Decision<'_, Struct>,
+        decision: &CountedStatuses<'_, Struct>,
         counters: &[Arc<HitCounters>],
     ) {
         for (descriptor, windows) in request.descriptors.iter().zip(decision.descriptors()) {
@@ -218,7 +220,11 @@ impl Service {
         }
     }
 
-    fn answer(&self, request: &Request, decision: &Decision<'_, Struct>) -> RateLimitResponse {
+    fn answer(
+        &self,
+        request: &Request,
+        decision: &CountedStatuses<'_, Struct>,
+    ) -> RateLimitResponse {
         let options = &self.options;
         let is_over = decision.is_over();
         if is_over && options.shadow_mode {

@@ -5,7 +5,7 @@ use weir_routing::host_name;
 
 use super::own;
 use crate::proxy::exchange::{
-    answer::Content, head, headers::X_FORWARDED_PROTO, refusal::Refusal, state::Client,
+    answer::Content, head, headers::X_FORWARDED_PROTO, refusal::ErrorResponse, state::Client,
 };
 
 const HTTPS_PORT: u16 = 443;
@@ -31,7 +31,7 @@ pub(super) fn redirect(
     host: &str,
     port: Option<u16>,
     uri: &Uri,
-) -> Result<Response<Content>, Refusal> {
+) -> Result<Response<Content>, ErrorResponse> {
     let port = port
         .filter(|&port| port != HTTPS_PORT)
         .map(|port| format!(":{port}"));
@@ -44,7 +44,7 @@ pub(super) fn redirect(
         host_name(host),
         port.unwrap_or_default()
     );
-    let location = location.try_into().map_err(Refusal::malformed)?;
+    let location = location.try_into().map_err(ErrorResponse::malformed)?;
     Ok(own(
         StatusCode::PERMANENT_REDIRECT,
         HeaderMap::from_iter([(LOCATION, location)]),

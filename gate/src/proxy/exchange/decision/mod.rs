@@ -31,7 +31,7 @@ use super::{
     authorize, cors,
     forward::{self, Protocol},
     head, headers,
-    refusal::Refusal,
+    refusal::ErrorResponse,
     respond,
     state::Exchange,
     upgrade::Offer,
@@ -59,7 +59,7 @@ pub(super) async fn decide(
     head: &mut Parts,
     body: &mut Option<Inbound>,
     is_grpc: bool,
-) -> Result<Response<Content>, Refusal> {
+) -> Result<Response<Content>, ErrorResponse> {
     if head.version == Version::HTTP_2 {
         headers::join_cookies(&mut head.headers);
     }
@@ -124,7 +124,7 @@ pub(super) async fn admit(
     host: &str,
     head: &mut Parts,
     forwarder: Forwarder<'_>,
-) -> Result<Admitted, Refusal> {
+) -> Result<Admitted, ErrorResponse> {
     let plan = plan::plan(policy, host, head, &mut exchange.route);
     let is_preflight = matches!(plan, Ok(Plan::Preflight(_)));
     if is_preflight {
@@ -173,7 +173,7 @@ async fn apply_rules(
     host: &str,
     head: &mut Parts,
     forwarder: Forwarder<'_>,
-) -> Result<(), Refusal> {
+) -> Result<(), ErrorResponse> {
     let (begun, found) = (exchange.begun, exchange.route);
     let decision = 'decided: {
         let arrival = exchange.arrival(route, host, head);
@@ -188,7 +188,7 @@ async fn apply_rules(
         let routes = &policy.requests.routes;
         let patience = found.map_or(Route::UNROUTED_TIMEOUT, |index| routes[index].timeout);
         let decision = timeout_at((begun + patience).into(), deciding).await;
-        decision.map_err(|_| Refusal::timeout())?
+        decision.map_err(|_| ErrorResponse::timeout())?
     };
     exchange.take_decision(decision, &head.method, &head.uri)
 }
@@ -201,7 +201,7 @@ async fn apply_rules_to_body(
     host: &str,
     head: &mut Parts,
     body: &mut Option<Inbound>,
-) -> Result<(), Refusal> {
+) -> Result<(), ErrorResponse> {
     let (begun, route) = (exchange.begun, &policy.requests.routes[index]);
     let progress = Cell::new(Progress::NotBegun);
     let mut reader = Reader {
@@ -236,7 +236,7 @@ async fn apply_rules_to_body(
         // The client has had the gate's consent.
         head.headers.remove(EXPECT);
     }
-    let decision = decision.map_err(|_| Refusal::timeout())?;
+    let decision = decision.map_err(|_| ErrorResponse::timeout())?;
     exchange.take_decision(decision, &head.method, &head.uri)
 }
 

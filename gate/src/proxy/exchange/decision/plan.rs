@@ -8,7 +8,7 @@ use weir_routing::{Match, service_path};
 
 use crate::fields::overriding_methods;
 use crate::proxy::{
-    exchange::{authorize, cors, head, refusal::Refusal},
+    exchange::{authorize, cors, head, refusal::ErrorResponse},
     policy::Policy,
 };
 
@@ -43,11 +43,11 @@ pub(crate) fn plan<'a>(
     host: &str,
     head: &Parts,
     reported: &mut Option<usize>,
-) -> Result<Plan<'a>, Refusal> {
+) -> Result<Plan<'a>, ErrorResponse> {
     head::check_method(head.method.as_str())?;
     let sent = match head.uri.path() {
         "*" if head.method == Method::OPTIONS => return Ok(Plan::ServerOptions),
-        authorize::PATH => return Err(Refusal::not_found()),
+        authorize::PATH => return Err(ErrorResponse::not_found()),
         path => path,
     };
     let routes = &policy.requests.routes;
@@ -59,12 +59,12 @@ pub(crate) fn plan<'a>(
         *reported = Some(index);
         return Ok(Plan::Preflight(cors));
     }
-    let (found, path) = find(head.method.as_str()).map_err(Refusal::malformed)?;
+    let (found, path) = find(head.method.as_str()).map_err(ErrorResponse::malformed)?;
     let index = match found {
         Match::Route(index) => *reported.insert(index),
-        Match::NotFound => return Err(Refusal::not_found()),
+        Match::NotFound => return Err(ErrorResponse::not_found()),
         Match::Ambiguous => {
-            let refusal = Refusal::new(StatusCode::NOT_FOUND, "ambiguous_path");
+            let refusal = ErrorResponse::new(StatusCode::NOT_FOUND, "ambiguous_path");
             return Err(refusal
                 .because("some servers read this spelling of the path as that of another route"));
         }
@@ -75,13 +75,15 @@ pub(crate) fn plan<'a>(
                 .filter(|route| !route.is_closed())
                 .flat_map(|route| &route.methods);
             let methods = BTreeSet::from_iter(methods.map(String::as_str));
-            return Err(Refusal::not_allowed(&Vec::from_iter(methods).join(", ")));
+            return Err(ErrorResponse::not_allowed(
+                &Vec::from_iter(methods).join(", "),
+            ));
         }
     };
     if policy.routes_by_method {
         check_overriding_methods(policy, host, head, index)?;
     }
-    let prefixed = service_path(&routes[index], &path).map_err(Refusal::malformed)?;
+    let prefixed = service_path(&routes[index], &path).map_err(ErrorResponse::malformed)?;
     let changed = prefixed.or(match path {
         Cow::Owned(path) => Some(path),
         Cow::Borrowed(_) => None,
@@ -96,7 +98,7 @@ fn check_overriding_methods(
     host: &str,
     head: &Parts,
     taken: usize,
-) -> Result<(), Refusal> {
+) -> Result<(), ErrorResponse> {
     let methods = overriding_methods(&head.headers, &head.uri);
     let is_avoided = |method: &String| {
         policy
@@ -104,7 +106,7 @@ fn check_overriding_methods(
             .is_avoided_by_method(&policy.requests, host, method, head.uri.path(), taken)
     };
     if methods.len() > MAX_OVERRIDING_METHODS || methods.iter().any(is_avoided) {
-        return Err(Refusal::malformed(
+        return Err(ErrorResponse::malformed(
             "a header or `_method` names a method for which this path has other rules; send the request with that method",
         ));
     }

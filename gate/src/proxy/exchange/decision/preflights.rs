@@ -9,7 +9,7 @@ use std::{
 
 use http::StatusCode;
 
-use crate::{admission::client_network, proxy::exchange::refusal::Refusal};
+use crate::{admission::client_network, proxy::exchange::refusal::ErrorResponse};
 
 /// Maximum number of preflights of one address in a window. Further ones get 429.
 const MAX_PREFLIGHTS: u32 = 1_000;
@@ -22,7 +22,7 @@ static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
 static WINDOWS: [Mutex<Option<(Instant, u32)>>; COUNTERS] = [const { Mutex::new(None) }; COUNTERS];
 
 /// Counts a preflight, or refuses it.
-pub(super) fn count(address: IpAddr, now: Instant) -> Result<(), Refusal> {
+pub(super) fn count(address: IpAddr, now: Instant) -> Result<(), ErrorResponse> {
     let position = HASHER.hash_one(client_network(address)) as usize % COUNTERS;
     let mut window = WINDOWS[position]
         .lock()
@@ -30,7 +30,7 @@ pub(super) fn count(address: IpAddr, now: Instant) -> Result<(), Refusal> {
     window.take_if(|(start, _)| now >= *start + WINDOW);
     let (_, count) = window.get_or_insert((now, 0));
     if *count == MAX_PREFLIGHTS {
-        let mut refusal = Refusal::unavailable("too_many_preflights", 1);
+        let mut refusal = ErrorResponse::unavailable("too_many_preflights", 1);
         refusal.status = StatusCode::TOO_MANY_REQUESTS;
         return Err(refusal);
     }

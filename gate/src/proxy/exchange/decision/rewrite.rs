@@ -14,7 +14,7 @@ use crate::proxy::{
     client::address,
     exchange::{
         headers::{self, X_FORWARDED_FOR, X_FORWARDED_HOST, X_FORWARDED_PREFIX, X_FORWARDED_PROTO},
-        refusal::Refusal,
+        refusal::ErrorResponse,
         state::Exchange,
     },
     policy::Policy,
@@ -93,13 +93,13 @@ pub(super) fn forwarded_prefix(policy: &Policy, route: usize, sent: &Uri) -> Opt
 }
 
 /// Gives the target the origin form, with another path if there is one.
-pub(super) fn set_path(uri: &mut Uri, path: Option<String>) -> Result<(), Refusal> {
+pub(super) fn set_path(uri: &mut Uri, path: Option<String>) -> Result<(), ErrorResponse> {
     if let Some(mut target) = path {
         if let Some(query) = uri.query() {
             target.extend(["?", query]);
         }
         *uri = PathAndQuery::try_from(target)
-            .map_err(Refusal::malformed)?
+            .map_err(ErrorResponse::malformed)?
             .into();
     } else if uri.authority().is_some()
         && let Some(relative) = uri.path_and_query()

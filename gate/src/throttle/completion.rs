@@ -1,20 +1,20 @@
 //! The meaning of an answer for the throttle.
 
 use http::{HeaderMap, StatusCode};
-use weir_gate_core::throttle::Outcome;
+use weir_gate_core::throttle::Completion;
 
 /// Returns the outcome for the head of an answer.
 ///
 /// Errors are often much faster than real work, so they are no sample of the latency.
 #[must_use]
-pub fn outcome_of(status: StatusCode, headers: &HeaderMap) -> Outcome {
+pub fn completion_of(status: StatusCode, headers: &HeaderMap) -> Completion {
     // A gRPC call that fails before its first message has the status in its head.
     let grpc_status = headers.get("grpc-status").map(|value| value.as_bytes());
     match (status.as_u16(), grpc_status) {
         // DEADLINE_EXCEEDED and UNAVAILABLE.
-        (503 | 504, _) | (_, Some(b"4" | b"14")) => Outcome::Overloaded,
-        (..400, None | Some(b"0")) => Outcome::Answered,
-        _ => Outcome::Failed,
+        (503 | 504, _) | (_, Some(b"4" | b"14")) => Completion::Overloaded,
+        (..400, None | Some(b"0")) => Completion::Answered,
+        _ => Completion::Failed,
     }
 }
 
@@ -25,22 +25,22 @@ mod tests {
     #[test]
     fn only_work_is_a_sample_and_only_overload_is_a_signal() {
         for (status, grpc_status, expected) in [
-            (200, None, Outcome::Answered),
-            (304, None, Outcome::Answered),
-            (200, Some(0), Outcome::Answered),
-            (404, None, Outcome::Failed),
-            (429, None, Outcome::Failed),
-            (500, None, Outcome::Failed),
-            (200, Some(5), Outcome::Failed),
-            (503, None, Outcome::Overloaded),
-            (504, None, Outcome::Overloaded),
-            (200, Some(14), Outcome::Overloaded),
+            (200, None, Completion::Answered),
+            (304, None, Completion::Answered),
+            (200, Some(0), Completion::Answered),
+            (404, None, Completion::Failed),
+            (429, None, Completion::Failed),
+            (500, None, Completion::Failed),
+            (200, Some(5), Completion::Failed),
+            (503, None, Completion::Overloaded),
+            (504, None, Completion::Overloaded),
+            (200, Some(14), Completion::Overloaded),
         ] {
             let name = http::HeaderName::from_static("grpc-status");
             let headers = HeaderMap::from_iter(grpc_status.map(|code: u16| (name, code.into())));
             let status = StatusCode::from_u16(status).unwrap();
             assert_eq!(
-                outcome_of(status, &headers),
+                completion_of(status, &headers),
                 expected,
                 "{status} {headers:?}"
             );
