@@ -9,18 +9,15 @@ use tokio::{
     io::{self, AsyncReadExt as _},
     time::timeout,
 };
-
-use crate::{
-    console::Console,
-    parts::RunningGate,
-    proxy::proxy_protocol,
-    serving::{
-        listen::{BareStream, Closing, Listener},
-        pages::{
-            self, MAX_READERS, PROMETHEUS_TEXT, READ_TIMEOUT, Response, TEXT, long_page, response,
-        },
+use weir_proxy::proxy_protocol;
+use weir_serving::{
+    listen::{BareStream, Closing, Listener},
+    pages::{
+        self, MAX_READERS, PROMETHEUS_TEXT, READ_TIMEOUT, Response, TEXT, long_page, response,
     },
 };
+
+use crate::{console::Console, parts::RunningGate};
 
 pub(crate) const PAGES: &str = "/metrics: for Prometheus\n/healthz: the process runs\n/readyz: it can take requests\n\
     /requests: the console, unless the gate has a node, which then serves it\n";

@@ -7,21 +7,17 @@ use std::{
 };
 
 use tokio::time::{interval, sleep};
+use weir_admission::LimitFigures;
 use weir_console::in_background;
 use weir_model::requests::{RequestLimit, Requests};
 use weir_proto::gate::v1::FiguresQuestion;
+use weir_proxy::{EndpointSnapshot, Gateway, RouteSnapshot, throttle};
 use weir_traffic::{
     figures::{Action, Count, Endpoint, Figures, Gate, Limit, Route, Service, Throttle},
     heavy_keys,
     history::{STEP, until_next},
     outcome::Outcome,
     rates::{SAMPLE_INTERVAL, Samples},
-};
-
-use crate::{
-    admission::LimitFigures,
-    proxy::{EndpointSnapshot, Gateway, RouteSnapshot},
-    throttle,
 };
 
 /// The number of keys of all limits up to which a reply has more than were asked for. A key that is heavy in the

@@ -1,30 +1,16 @@
-//! The gate: a proxy and request limits with sockets and clocks, around the engine of `weir-gate-core`.
+//! The process `weir-gate`. It starts the proxy, the counters and Envoy's service, keeps them in step with its node or
+//! its files, and serves applications and operators.
 
 mod admin;
-pub mod admission;
 pub mod allocator;
 mod api;
 pub mod config;
 mod console;
-pub mod counting;
 mod experiment_store;
-pub mod experiments;
-mod fields;
 mod figures;
-mod in_use;
 mod judging;
 pub mod node;
-mod node_socket;
 mod parts;
 pub mod process;
-pub mod proxy;
 mod questions;
-pub mod ratelimit;
-pub mod serving;
-mod system_tls;
-mod tail;
-mod text;
-pub mod throttle;
-mod usage;
 mod versions;
-mod warning;

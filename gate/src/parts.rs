@@ -7,20 +7,16 @@ use std::sync::{
 
 use tracing::info;
 use weir_console::in_background;
+use weir_counting::Counting;
 use weir_experiment::{Tally, TallyKey};
+use weir_gate_experiments::{Live, Outbox};
 use weir_model::{experiment::Record, exposition::Exposition};
 use weir_proto::gate::v1::FiguresQuestion;
+use weir_proxy::Gateway;
+use weir_ratelimit::Embedded;
 use weir_traffic::figures::{Figures, NO_DOCUMENT, UNREADABLE_DOCUMENT};
 
-use crate::{
-    counting::{self, Counting},
-    experiment_store::Alone,
-    experiments::{Live, Outbox},
-    figures::Sampler,
-    proxy::Gateway,
-    ratelimit::Embedded,
-    versions::Versions,
-};
+use crate::{experiment_store::Alone, figures::Sampler, versions::Versions};
 
 /// The parts of a running gate.
 pub(crate) struct RunningGate {
@@ -162,7 +158,7 @@ impl RunningGate {
         self.gateway.metrics(&mut page);
         match &self.ratelimit {
             Some(service) => service.metrics(&mut page),
-            None => counting::write_metrics(&self.counting.metrics(), &mut page),
+            None => weir_counting::write_metrics(&self.counting.metrics(), &mut page),
         }
         page.gauge(
             "weir_gate_ready",

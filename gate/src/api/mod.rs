@@ -8,13 +8,12 @@ mod token;
 
 use std::{sync::Arc, time::Duration};
 
+use weir_counting::Counting;
+use weir_gate_experiments::Outbox;
+use weir_proxy::Gateway;
+use weir_serving::listen::{Closing, Listener};
+
 pub(crate) use self::{redis::RedisPort, token::Token};
-use crate::{
-    counting::Counting,
-    experiments::Outbox,
-    proxy::Gateway,
-    serving::listen::{Closing, Listener},
-};
 
 /// Maximum number of connections on each port. Further ones wait.
 const MAX_CONNECTIONS: usize = 10_000;

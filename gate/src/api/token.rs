@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::proxy::secrets::file::{self, SecretError};
+use weir_proxy::secrets::file::{self, SecretError};
 
 /// The hash of the token. It has neither `Debug` nor `Display`.
 #[derive(Clone)]

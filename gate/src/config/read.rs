@@ -3,6 +3,7 @@
 use std::{net::SocketAddr, path::PathBuf};
 
 use http::HeaderName;
+use weir_counting::PeerTlsFiles;
 use weir_language::{
     Diagnostic, Document, Outcome, Table, Value,
     host::{self, absolute_path},
@@ -10,11 +11,11 @@ use weir_language::{
     requests::{self, absent_feature},
 };
 use weir_model::prefix::Prefix;
+use weir_serving::SocketAddress;
 
 use super::settings::{
     Api, Config, DEFAULT_ADMIN, DEFAULT_NODE_SOCKET, DEFAULT_STATE_DIR, PEERS_PORT, Port, RateLimit,
 };
-use crate::{counting::PeerTlsFiles, proxy, serving::SocketAddress};
 
 /// The keys that people look for in other tables, each with its own.
 const MISTAKEN_KEYS: [(&str, &str); 3] = [
@@ -64,7 +65,7 @@ fn read(mut root: Table<'_>, listen: Option<SocketAddr>) -> Config {
         node_socket: DEFAULT_NODE_SOCKET.into(),
         http: Vec::from_iter(listen),
         https: Vec::new(),
-        proxy: proxy::Settings::default(),
+        proxy: weir_proxy::Settings::default(),
         socket_directories: None,
         peers_listen: None,
         advertise: None,

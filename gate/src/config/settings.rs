@@ -5,9 +5,10 @@ use std::{
     path::PathBuf,
 };
 
-pub(super) use weir_proto::gate::DEFAULT_STATE_DIR;
+use weir_counting::PeerTlsFiles;
+use weir_serving::SocketAddress;
 
-use crate::{counting::PeerTlsFiles, proxy, serving::SocketAddress};
+pub(super) use weir_proto::gate::DEFAULT_STATE_DIR;
 
 /// The host file that `weir-gate` reads by default.
 pub const DEFAULT_PATH: &str = "/etc/weir/gate.toml";
@@ -35,7 +36,7 @@ pub struct Config {
     /// The addresses for HTTPS.
     pub https: Vec<SocketAddr>,
     /// The settings of the proxy.
-    pub proxy: proxy::Settings,
+    pub proxy: weir_proxy::Settings,
     /// The directories of the Unix sockets that endpoints may name, if the file lists them.
     pub socket_directories: Option<Vec<PathBuf>>,
     /// The address for other gates.

@@ -1,12 +1,9 @@
 //! Reads `trusted_headers` of `[client]`.
 
 use http::HeaderName;
+use weir_fields::{is_alike, with_dashes};
 use weir_language::{Diagnostic, Table, requests::is_always_replaced};
-
-use crate::{
-    fields::{is_alike, with_dashes},
-    proxy::Settings,
-};
+use weir_proxy::Settings;
 
 /// Maximum number of names. Each header of a request is compared with all of them.
 const MAX_NAMES: usize = 32;

@@ -12,12 +12,10 @@ use weir_console::{
     Host, UPDATE_PERIOD,
     access::{self, AccessSettings, Secret},
 };
+use weir_serving::pages::{READ_TIMEOUT, Response, TEXT, response};
 
 use super::source::GateSource;
-use crate::{
-    parts::RunningGate,
-    serving::pages::{READ_TIMEOUT, Response, TEXT, response},
-};
+use crate::parts::RunningGate;
 
 /// The path of the page that a user opens first.
 pub(crate) const FIRST_PAGE: &str = "/requests";

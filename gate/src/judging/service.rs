@@ -9,9 +9,10 @@ use weir_experiment_host::commands::{self, reply};
 use weir_language::experiment::Documents;
 use weir_model::experiment::{End, Phase, Record};
 use weir_proto::admin::v1::{self, experiments_server::Experiments};
+use weir_proxy::policy::Document;
 
 use super::refresh;
-use crate::{parts::RunningGate, proxy::policy::Document};
+use crate::parts::RunningGate;
 
 const NO_API: &str = "this gate has no port for /v1/track; add `http = \"127.0.0.1:9602\"` to a table [api] of the host file, \
     or restart `weir gate` with a [[flag]] in its file";

@@ -10,16 +10,13 @@ use weir_experiment::rows::Step;
 use weir_experiment_host::{
     Judges, LOOK_PERIOD, PendingTallies, RowFiles, Store as _, WAIT_PERIOD,
 };
+use weir_gate_experiments::{FLUSH_PERIOD, Spool};
 use weir_language::experiment::{Documents, Standing};
 use weir_model::experiment::{End, Phase, Record};
 use weir_proto::tallies::v1::{EventBatch, TallyReport};
 
 use super::refresh;
-use crate::{
-    experiment_store::Files,
-    experiments::{FLUSH_PERIOD, Spool},
-    parts::RunningGate,
-};
+use crate::{experiment_store::Files, parts::RunningGate};
 
 /// The handle of the task.
 pub(crate) struct Judging {

@@ -11,10 +11,9 @@ use bytes::Bytes;
 use prost::Message as _;
 use tokio::{sync::watch, time::sleep};
 use tracing::warn;
+use weir_admission::{Admission, Ban};
 use weir_proto::gate::v1::{FeedBanShard, FeedUpdate};
 use weir_system::durable::save_each;
-
-use crate::admission::{Admission, Ban};
 
 /// The name of the copy in the state directory.
 pub(crate) const FILE: &str = "bans";

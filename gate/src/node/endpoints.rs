@@ -12,13 +12,10 @@ use prost::Message as _;
 use tokio::{sync::watch, time::sleep};
 use tracing::debug;
 use weir_model::requests::{Endpoint, Scheme};
+use weir_node_client::{RECONNECT_PAUSE, connect};
 use weir_proto::gate::v1::{self, endpoints_client::EndpointsClient};
+use weir_proxy::Gateway;
 use weir_system::durable::save_each;
-
-use crate::{
-    node_socket::{RECONNECT_PAUSE, connect},
-    proxy::Gateway,
-};
 
 /// The name of the copy in the state directory.
 pub(crate) const FILE: &str = "endpoints";

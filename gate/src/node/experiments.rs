@@ -13,8 +13,10 @@ use std::{
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status, Streaming, transport::Channel};
 use tracing::{debug, error, warn};
+use weir_gate_experiments::{FLUSH_PERIOD, Live};
 use weir_language::LANGUAGE_LEVEL;
 use weir_model::experiment::Record;
+use weir_node_client::{RECONNECT_PAUSE, connect};
 use weir_proto::{
     gate::v1::{
         FollowExperimentsRequest, LiveExperiments, experiment_feed_client::ExperimentFeedClient,
@@ -24,11 +26,7 @@ use weir_proto::{
     },
 };
 
-use crate::{
-    experiments::{FLUSH_PERIOD, Live},
-    node_socket::{RECONNECT_PAUSE, connect},
-    parts::RunningGate,
-};
+use crate::parts::RunningGate;
 
 /// Time limit for the first message on a connection.
 const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(1);

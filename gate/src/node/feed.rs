@@ -17,14 +17,12 @@ use tokio::{
 };
 use tonic::{Status, Streaming, transport::Channel};
 use tracing::warn;
+use weir_node_client::{RECONNECT_PAUSE, connect};
 use weir_proto::gate::v1::{FeedRequest, FeedUpdate, feed_client::FeedClient};
+use weir_proxy::Gateway;
 use weir_system::durable::stream_each;
 
 use super::{bans, in_force::InForce};
-use crate::{
-    node_socket::{RECONNECT_PAUSE, connect},
-    proxy::Gateway,
-};
 
 /// The name of the copy in the state directory.
 pub(crate) const FILE: &str = "requests";

@@ -4,14 +4,14 @@ use std::{collections::BTreeMap, io, sync::Arc};
 
 use prost::Message as _;
 use tracing::{error, info};
+use weir_admission::by_shard;
 use weir_language::{
     json_lines,
     requests::{self, Scope},
 };
 use weir_model::requests::{ApiKey, Override};
 use weir_proto::gate::v1::{FeedDocument, FeedShard, FeedUpdate};
-
-use crate::{admission::by_shard, proxy::Gateway};
+use weir_proxy::Gateway;
 
 /// The number of shards of the keys, and of the overrides.
 const SHARDS: usize = 1 << u8::BITS;

@@ -7,10 +7,11 @@ use std::{
 };
 
 use tracing::warn;
+use weir_admission::Offender;
 use weir_model::prefix::Prefix;
+use weir_node_client::connect;
 use weir_proto::gate::v1::{self, offenders_client::OffendersClient};
-
-use crate::{admission::Offender, node_socket::connect, proxy::Gateway};
+use weir_proxy::Gateway;
 
 /// The pause between two reports.
 const REPORT_PERIOD: Duration = Duration::from_millis(250);

@@ -10,13 +10,10 @@ use tokio::{sync::mpsc, time::sleep};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 use tracing::debug;
+use weir_node_client::{RECONNECT_PAUSE, connect};
 use weir_proto::gate::v1::relay_client::RelayClient;
 
-use crate::{
-    node_socket::{RECONNECT_PAUSE, connect},
-    parts::RunningGate,
-    questions::answer,
-};
+use crate::{parts::RunningGate, questions::answer};
 
 /// Answers the questions of the node with this socket.
 pub(crate) async fn follow(socket: PathBuf, parts: Arc<RunningGate>) -> Infallible {

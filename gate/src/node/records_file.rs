@@ -7,10 +7,9 @@ use std::{
 
 use tokio::{task::spawn_blocking, time::sleep};
 use tracing::{error, info, warn};
+use weir_admission::Admission;
 use weir_language::{decoded, json_lines};
 use weir_model::requests::{ApiKey, Override};
-
-use crate::admission::Admission;
 
 /// Time between two looks at the file.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

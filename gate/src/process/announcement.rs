@@ -8,8 +8,9 @@ use std::{
 
 use serde::Serialize;
 use weir_model::requests::{Allowance, Per, Requests};
+use weir_serving::SocketAddress;
 
-use crate::{console::FIRST_PAGE, serving::SocketAddress};
+use crate::console::FIRST_PAGE;
 
 /// The addresses on which a gate listens. As text, they end with a command for a first call.
 #[derive(Clone, Debug, Default, Serialize)]

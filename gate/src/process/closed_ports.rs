@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use tracing::{info, warn};
+use weir_proxy::Gateway;
 
 use super::plan::Plan;
-use crate::proxy::Gateway;
 
 /// Time between two looks at the document in force.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -5,14 +5,12 @@
 use std::{fs, io, path::Path};
 
 use tracing::{error, warn};
+use weir_counting::COUNTERS_PREFIX;
+use weir_gate_experiments::SPOOL_DIRECTORY;
+use weir_node_client::introduce;
 use weir_system::{durable, other_fleet};
 
-use crate::{
-    counting::COUNTERS_PREFIX,
-    experiments::SPOOL_DIRECTORY,
-    node::{bans, endpoints, feed},
-    node_socket::introduce,
-};
+use crate::node::{bans, endpoints, feed};
 
 /// The file with the time of the latest departure that this directory has followed, in decimal. Most hosts have none.
 const FILE: &str = "departure";

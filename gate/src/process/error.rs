@@ -3,8 +3,7 @@
 use std::{io, path::PathBuf};
 
 use thiserror::Error;
-
-use crate::{counting, proxy, serving::SocketAddress};
+use weir_serving::SocketAddress;
 
 /// The reason why a gate cannot start, or go on.
 #[derive(Debug, Error)]
@@ -29,10 +28,10 @@ pub enum StartError {
     },
     /// The counters cannot start.
     #[error(transparent)]
-    Counting(#[from] counting::StartError),
+    Counting(#[from] weir_counting::StartError),
     /// The proxy cannot start.
     #[error(transparent)]
-    Proxy(#[from] proxy::StartError),
+    Proxy(#[from] weir_proxy::StartError),
     /// The file for usage records cannot be opened.
     #[error("cannot open {} for usage records: {source}", path.display())]
     UsageLog {
@@ -62,7 +61,7 @@ impl StartError {
         match self {
             Self::TimeNamespace(_) => true,
             Self::Listen { source, .. } => source.kind() != io::ErrorKind::AddrNotAvailable,
-            Self::Proxy(proxy::StartError::AccessLog { source, .. })
+            Self::Proxy(weir_proxy::StartError::AccessLog { source, .. })
             | Self::UsageLog { source, .. } => source.kind() != io::ErrorKind::StorageFull,
             Self::Counting(_)
             | Self::Proxy(_)

@@ -8,22 +8,21 @@ use std::{
 };
 
 use nix::unistd::{AccessFlags, access};
+use weir_admission::{check_key_file, system_tls};
 use weir_console::access::{MIN_TOKEN_BYTES, Secret};
 use weir_language::requests::Scope;
 use weir_model::requests::Requests;
 use weir_proto::gate::SOCKET_NAME;
+use weir_proxy::secrets;
+use weir_ratelimit::{Embedded, GateEnvironment, LISTEN_WITHOUT_PEERS};
+use weir_serving::SocketAddress;
 use weir_tls::{Credentials, SecretFile, TlsFiles};
 
 use super::{requests_file::RequestsFile, state_dir, system::read_checked};
 use crate::{
-    admission::check_key_file,
     api::Token,
     config::{self, Api, Config},
     node::records_file::{KEYS, OVERRIDES},
-    proxy::secrets,
-    ratelimit::{Embedded, GateEnvironment, LISTEN_WITHOUT_PEERS},
-    serving::SocketAddress,
-    system_tls,
 };
 
 /// The address of a gate with a requests file, if nothing else names one.

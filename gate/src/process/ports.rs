@@ -7,6 +7,7 @@ use std::{
 };
 
 use tracing::warn;
+use weir_serving::{SocketAddress, listen::Listener};
 
 use super::{
     announcement::{Addresses, FirstCall, console_url},
@@ -14,16 +15,12 @@ use super::{
     plan::Plan,
     sockets::{Socket, Sockets},
 };
-use crate::{
-    config::{PEERS_PORT, Port},
-    proxy,
-    serving::{SocketAddress, listen::Listener},
-};
+use crate::config::{PEERS_PORT, Port};
 
 /// The open sockets, by purpose.
 pub(super) struct Ports {
     pub addresses: Addresses,
-    pub proxy: proxy::Listeners,
+    pub proxy: weir_proxy::Listeners,
     pub ratelimit: Option<Listener>,
     pub api_redis: Option<Listener>,
     pub api_http: Option<Listener>,
@@ -73,7 +70,7 @@ impl Ports {
                 first_call: file
                     .and_then(|file| FirstCall::new(file.content(), plan.token.is_some())),
             },
-            proxy: proxy::Listeners { http, https },
+            proxy: weir_proxy::Listeners { http, https },
             ratelimit: ratelimit.map(listener).transpose()?,
             api_redis: api_redis.map(listener).transpose()?,
             api_http: api_http.map(listener).transpose()?,

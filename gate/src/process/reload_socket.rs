@@ -22,9 +22,9 @@ use tokio::{
     time::{sleep, timeout},
 };
 use tracing::warn;
+use weir_serving::SocketAddress;
 
 use super::sockets::Sockets;
-use crate::serving::SocketAddress;
 
 const REQUEST: u8 = b'r';
 const DONE: &str = "done";

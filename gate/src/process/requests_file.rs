@@ -13,9 +13,10 @@ use tracing::{error, info, warn};
 use weir_console::Differences;
 use weir_language::requests::{self, Scope};
 use weir_model::requests::Requests;
+use weir_proxy::Gateway;
 
 use super::system::read_checked;
-use crate::{proxy::Gateway, versions::Versions};
+use crate::versions::Versions;
 
 /// Time between two looks at the file. A change counts when the next look finds no further one, so that a
 /// half-written file is not read.

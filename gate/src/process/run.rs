@@ -10,6 +10,10 @@ use tokio::{
     time::{sleep, timeout},
 };
 use tracing::{error, info, warn};
+use weir_admission::usage::Usage;
+use weir_counting::{Counting, FleetSettings};
+use weir_gate_experiments::Outbox;
+use weir_ratelimit::Embedded;
 
 use super::{
     announcement::Addresses,
@@ -26,18 +30,14 @@ use super::{
 use crate::{
     admin,
     console::Console,
-    counting::{Counting, FleetSettings},
     experiment_store::Alone,
-    experiments::Outbox,
     judging::Judging,
     node::{
         self, endpoints, experiments, feed, offenders,
         records_file::{KEYS, OVERRIDES},
     },
     parts::RunningGate,
-    proxy, questions,
-    ratelimit::Embedded,
-    usage::Usage,
+    questions,
 };
 
 /// Maximum time for which connections wait until a starting gate is ready. Then it answers as it can.
@@ -70,12 +70,12 @@ pub fn run(
     inheritance: Inheritance,
     announce: &dyn Fn(&Addresses),
 ) -> Result<(), StartError> {
-    system::ignore_user_signals();
+    weir_serving::ignore_user_signals();
     if let Some(offset) = system::boot_clock_offset() {
         return Err(StartError::TimeNamespace(offset));
     }
-    system::allow_all_files();
-    let runtime = crate::serving::runtime()?;
+    weir_serving::allow_all_files();
+    let runtime = weir_serving::runtime()?;
     let result = runtime.block_on(serve(plan, inheritance, announce));
     // A name lookup that hangs must not delay the exit.
     runtime.shutdown_background();
@@ -212,12 +212,12 @@ async fn start_parts(
         }
         None => None,
     };
-    let gateway = proxy::Gateway::new(
+    let gateway = weir_proxy::Gateway::new(
         counting.clone(),
         usage,
         plan.socket_directories(),
         plan.config.secrets.clone(),
-        proxy::TrustedHeaders::new(&plan.config.proxy),
+        weir_proxy::TrustedHeaders::new(&plan.config.proxy),
     );
     let own_directory = plan.directory_of_experiments();
     let outbox = Outbox::start(

@@ -4,16 +4,15 @@ use std::{mem, time::Duration};
 
 use tokio::{net::UnixStream, sync::watch, task::JoinSet, time::timeout};
 use tracing::warn;
+use weir_serving::{
+    hand_over::Successor,
+    listen::{Closing, Listener},
+};
 
 use super::{error::StartError, plan::Plan, ports::Ports};
 use crate::{
     api::{Api, RedisPort},
     parts::RunningGate,
-    proxy,
-    serving::{
-        hand_over::Successor,
-        listen::{Closing, Listener},
-    },
 };
 
 /// Servers that close their ports together.
@@ -47,7 +46,7 @@ impl Servers {
         if plan.serves_http() {
             let stop = Closing(self.close.subscribe()).begun();
             let (settings, gateway) = (plan.config.proxy.clone(), parts.gateway.clone());
-            self.tasks.spawn(proxy::serve(
+            self.tasks.spawn(weir_proxy::serve(
                 mem::take(&mut ports.proxy),
                 settings,
                 gateway,

@@ -15,12 +15,12 @@ use std::{
 };
 
 use nix::unistd::{Uid, User};
-
-use super::error::StartError;
-use crate::serving::{
+use weir_serving::{
     SocketAddress,
     listen::{bind_tcp, bind_unix},
 };
+
+use super::error::StartError;
 
 /// The mode of a Unix socket that its user and its group may open.
 const USER_AND_GROUP: u32 = 0o660;

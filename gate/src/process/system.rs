@@ -1,4 +1,4 @@
-//! Signals, files and clocks of a process.
+//! Variables, files and clocks of a process.
 
 use std::{
     ffi::OsString,
@@ -7,11 +7,6 @@ use std::{
     path::Path,
 };
 
-use nix::sys::{
-    resource::{Resource, getrlimit, setrlimit},
-    signal::{SigHandler, Signal, signal},
-};
-use tracing::warn;
 use weir_language::Outcome;
 
 /// Maximum size of a host file or a requests file. A larger one is refused.
@@ -22,27 +17,6 @@ pub fn as_text(
     variables: impl Iterator<Item = (OsString, OsString)>,
 ) -> impl Iterator<Item = (String, String)> {
     variables.map(|(name, value)| (name.display().to_string(), value.display().to_string()))
-}
-
-/// Raises the limit on open files as far as allowed, as Go programs do. Each thread of each Envoy has a
-/// connection.
-pub fn allow_all_files() {
-    let limits = getrlimit(Resource::RLIMIT_NOFILE);
-    if let Err(error) = limits.and_then(|(_, most)| setrlimit(Resource::RLIMIT_NOFILE, most, most))
-    {
-        warn!(%error, "cannot raise the limit on open files");
-    }
-}
-
-/// Ignores USR1 and USR2, with which logrotate tells other servers to reopen their logs. The new process of a reload
-/// inherits this.
-pub fn ignore_user_signals() {
-    for number in [Signal::SIGUSR1, Signal::SIGUSR2] {
-        // SAFETY: no handler is installed, and the previous one is not used.
-        if let Err(error) = unsafe { signal(number, SigHandler::SigIgn) } {
-            warn!(%error, "cannot ignore {number}");
-        }
-    }
 }
 
 /// Returns the offset of the boot clock in this process's time namespace, if there is one.

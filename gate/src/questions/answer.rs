@@ -9,19 +9,17 @@ use http::{
 use serde::Serialize;
 use serde_json::json;
 use tracing::info;
+use weir_admission::{CallError, Identity};
 use weir_console::in_background;
 use weir_language::experiment::no_such;
 use weir_proto::gate::v1::{
     CallQuestion, CustomerQuestion, ExplainQuestion, GateQuestion, GateReply, ResetQuestion,
     TailQuestion, gate_question::Kind,
 };
+use weir_proxy::{DescribedRequest, Gateway};
 
 use super::{files, text};
-use crate::{
-    admission::{CallError, Identity},
-    parts::RunningGate,
-    proxy::{DescribedRequest, Gateway},
-};
+use crate::parts::RunningGate;
 
 /// Maximum number of headers in a question, as in a request.
 const MAX_HEADERS: usize = 100;

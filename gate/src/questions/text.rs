@@ -1,12 +1,8 @@
 //! The explanation of a request or a call, for people. Names of clients are escaped.
 
 use http::StatusCode;
-
-use crate::{
-    admission::{CallDecision, CallPreview, LimitPreview, MinimumPreview, Preview},
-    proxy::{EndpointSnapshot, Explanation, Treatment},
-    throttle,
-};
+use weir_admission::{CallDecision, CallPreview, LimitPreview, MinimumPreview, Preview};
+use weir_proxy::{EndpointSnapshot, Explanation, Treatment, throttle};
 
 /// Maximum number of endpoints that are listed. The JSON has all.
 const MAX_ENDPOINTS: usize = 20;

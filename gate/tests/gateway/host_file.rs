@@ -2,11 +2,9 @@
 
 use std::{fs, process::Command, time::Duration};
 
-use weir_gate::{
-    config::{self, Port},
-    serving::SocketAddress,
-};
+use weir_gate::config::{self, Port};
 use weir_model::NodeId;
+use weir_serving::SocketAddress;
 use weir_tls::issue::{Authority, Subject};
 
 use super::support::{Gate, PROGRAM};

@@ -8,9 +8,7 @@ use std::{
 use nix::sys::signal::Signal;
 use tokio::{net::TcpStream, sync::Semaphore};
 use tonic::transport::Endpoint;
-use weir_gate::ratelimit::wire::ratelimit::{
-    Code, rate_limit_service_client::RateLimitServiceClient,
-};
+use weir_ratelimit::wire::ratelimit::{Code, rate_limit_service_client::RateLimitServiceClient};
 
 use super::support::{
     Backend, Client, Gate, Load, PROGRAM, Process, answer, free_address, get,

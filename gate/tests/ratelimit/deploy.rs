@@ -3,7 +3,7 @@
 use std::{fs, os::unix::fs::symlink, process::Command};
 
 use saphyr_parser::Parser;
-use weir_gate::ratelimit::{Source, files::Loaded, from_environment};
+use weir_ratelimit::{Source, files::Loaded, from_environment};
 
 use super::support::{PROGRAM, Server, free_address, http, in_one_window, limits, request};
 

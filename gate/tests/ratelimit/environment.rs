@@ -3,7 +3,7 @@
 use std::{path::Path, time::Duration};
 
 use serde_json::Value;
-use weir_gate::ratelimit::{Environment, Sink, Source, VariableError, from_environment};
+use weir_ratelimit::{Environment, Sink, Source, VariableError, from_environment};
 
 use super::support::Server;
 

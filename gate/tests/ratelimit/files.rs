@@ -9,7 +9,7 @@ use std::{
 };
 
 use serde_json::Value;
-use weir_gate::ratelimit::{
+use weir_ratelimit::{
     LoadError,
     files::{Directory, Loaded},
 };

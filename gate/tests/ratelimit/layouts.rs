@@ -2,7 +2,7 @@
 
 use std::{fs, os::unix::fs::symlink, path::Path};
 
-use weir_gate::ratelimit::{Source, files::Directory, from_environment};
+use weir_ratelimit::{Source, files::Directory, from_environment};
 
 use super::{
     files::write,

@@ -16,7 +16,7 @@ use tokio::{
     time::timeout,
 };
 use tonic::Code;
-use weir_gate::serving::health::{HealthCheckRequest, ServingStatus, health_client::HealthClient};
+use weir_serving::health::{HealthCheckRequest, ServingStatus, health_client::HealthClient};
 
 use super::support::{
     DEADLINE, EnvoyConfig, PROGRAM, Process, Server, free_address, http, limits, request, until,

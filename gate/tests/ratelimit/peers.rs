@@ -4,7 +4,7 @@ use std::{cell::Cell, fs, mem};
 
 use nix::sys::signal::Signal;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
-use weir_gate::ratelimit::wire::ratelimit::{Code, RateLimitResponse};
+use weir_ratelimit::wire::ratelimit::{Code, RateLimitResponse};
 
 use super::support::{Server, free_address, in_one_window, request, until};
 

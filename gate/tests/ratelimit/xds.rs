@@ -13,7 +13,7 @@ use tokio::{
 };
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream, UnixListenerStream};
 use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
-use weir_gate::ratelimit::wire::discovery::{
+use weir_ratelimit::wire::discovery::{
     DiscoveryRequest, DiscoveryResponse, RateLimitConfig, RateLimitDescriptor, RateLimitPolicy,
     RateLimitReplace, TYPE_URL,
     aggregated_discovery_service_server::{

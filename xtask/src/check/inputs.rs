@@ -3,7 +3,10 @@
 //! Sources follow from the dependencies of packages, and other files from [relative paths](references) in those
 //! sources. A suite declares only the rest. A file that no suite claims affects all suites.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap, VecDeque},
+    iter,
+};
 
 use super::{
     references,
@@ -165,16 +168,13 @@ impl<'a> Graph<'a> {
             }
         }
         let subject = tests.module.rsplit("::").next().unwrap_or_default();
-        for path in self
-            .sources
-            .get(package.name.as_str())
-            .into_iter()
-            .flatten()
-        {
-            if path[package.folder.len()..]
-                .split(['/', '.'])
-                .any(|name| name == subject)
-            {
+        // The package's own sources, and those of the libraries in its folder, such as `gate/proxy`.
+        let sources = iter::once(&package.name)
+            .chain(&package.dependencies)
+            .filter_map(|name| self.sources.get(name.as_str()));
+        for path in sources.flatten() {
+            let below = path.strip_prefix(package.folder.as_str());
+            if below.is_some_and(|below| below.split(['/', '.']).any(|name| name == subject)) {
                 add(files, path, OWN);
             }
         }

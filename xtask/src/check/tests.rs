@@ -12,7 +12,7 @@ use super::{
 };
 use crate::metadata;
 
-const PROXY: &str = "gate/src/proxy/mod.rs";
+const PROXY: &str = "gate/proxy/src/lib.rs";
 const COMMAND: &str = "ctl/src/command/replay.rs";
 /// A file that the checkout does not have yet.
 const UNCLAIMED: &str = "new";

@@ -30,7 +30,15 @@ weir-coord-core: weir-model
 weir-coord: weir-coord-core weir-model weir-proto weir-tls
 weir-gate-core: weir-bucket weir-model
 weir-routing: weir-model
-weir-gate: weir-console weir-experiment weir-experiment-host weir-gate-core weir-language weir-logs weir-model weir-proto weir-routing weir-system weir-tls weir-traffic
+weir-fields: weir-model
+weir-serving:
+weir-node-client: weir-proto weir-tls
+weir-counting: weir-gate-core weir-logs weir-model weir-node-client weir-proto weir-system weir-tls
+weir-gate-experiments: weir-console weir-experiment weir-fields weir-language weir-model weir-proto weir-system
+weir-admission: weir-counting weir-fields weir-gate-core weir-gate-experiments weir-language weir-model weir-proto weir-routing weir-system weir-traffic
+weir-proxy: weir-admission weir-counting weir-experiment weir-fields weir-gate-core weir-gate-experiments weir-language weir-model weir-routing weir-serving weir-system weir-tls weir-traffic
+weir-ratelimit: weir-counting weir-experiment weir-gate-core weir-gate-experiments weir-language weir-logs weir-model weir-serving weir-tls
+weir-gate: weir-admission weir-console weir-counting weir-experiment weir-experiment-host weir-fields weir-gate-core weir-gate-experiments weir-language weir-logs weir-model weir-node-client weir-proto weir-proxy weir-ratelimit weir-serving weir-system weir-tls weir-traffic
 weir-known: weir-bucket weir-model
 weir-node: weir-abi weir-bucket weir-console weir-coord weir-coord-core weir-experiment weir-experiment-host weir-known weir-language weir-loader weir-logs weir-model weir-proto weir-system weir-tls weir-traffic
 weir: weir-bucket weir-experiment weir-language weir-model weir-proto weir-routing weir-system weir-tls weir-traffic
@@ -45,7 +53,7 @@ weir-customers-bench: weir-bench-servers weir-proto weir-testkit
 weir-decisions-bench: weir-bench-servers weir-testkit
 weir-experiments-bench: weir-bench-servers weir-testkit
 weir-views-bench: weir-bench-servers weir-testkit
-weir-gateway-bench: weir-bench-servers weir-gate
+weir-gateway-bench: weir-bench-servers weir-counting
 weir-ratelimit-bench: weir-bench-servers
 weir-throttle-bench: weir-bench-servers weir-chaos
 weir-model-check: weir-coord-core weir-gate-core weir-model weir-sim

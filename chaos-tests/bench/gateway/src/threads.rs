@@ -11,7 +11,7 @@ use futures::FutureExt as _;
 use serde::Serialize;
 use tokio::task::spawn_blocking;
 use weir_bench_servers::{Cpus, median};
-use weir_gate::counting::{Charge, Counting, Limit, Mode, Settings, Verdict};
+use weir_counting::{Charge, Counting, Limit, Mode, Settings, Verdict};
 
 /// The length of a turn, which contains two ticks of the engine.
 const TURN: Duration = Duration::from_millis(200);

@@ -4,10 +4,10 @@ use std::{borrow::Cow, fmt};
 
 use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, MapAccess, Unexpected, Visitor};
 use serde_json::Value;
+use weir_admission::Field;
 use weir_model::experiment::MAX_NAME_BYTES;
 
 use super::problem::Problem;
-use crate::admission::Field;
 
 /// Maximum number of keys, which is twice as many as a valid call can have. A body with more is refused.
 const MAX_KEYS: usize = 32;

@@ -25,15 +25,13 @@ use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf, copy, sink},
     time::{Instant, sleep, sleep_until, timeout},
 };
+use weir_serving::{
+    listen::{Closing, Stream},
+    pages::{READ_TIMEOUT, Response},
+};
 
 use super::problem::Problem;
-use crate::{
-    api::{MAX_CALL_BYTES, STALL_TIMEOUT},
-    serving::{
-        listen::{Closing, Stream},
-        pages::{READ_TIMEOUT, Response},
-    },
-};
+use crate::api::{MAX_CALL_BYTES, STALL_TIMEOUT};
 
 /// Maximum size of a head, with room for all that the proxy lets pass. A larger one gets 431.
 const MAX_HEAD_BYTES: usize = 32 << 10;

@@ -9,17 +9,15 @@ mod track;
 
 use bytes::Bytes;
 use http::{Request, StatusCode, header::ALLOW, request::Parts};
+use weir_admission::CallDecision;
+use weir_proxy::Gateway;
+use weir_serving::{
+    listen::{Closing, Stream},
+    pages::{Response, response},
+};
 
 use self::{body::Body, connection::Timeouts, problem::Problem};
 use super::Api;
-use crate::{
-    admission::CallDecision,
-    proxy::Gateway,
-    serving::{
-        listen::{Closing, Stream},
-        pages::{Response, response},
-    },
-};
 
 const JSON: &str = "application/json";
 const DESCRIPTION: &str = include_str!("openapi.json");

@@ -7,13 +7,11 @@ use http::{
 use percent_encoding::percent_decode_str;
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::{Map, Value, json};
+use weir_gate_experiments::{Evaluation, Flags};
+use weir_proxy::Gateway;
+use weir_serving::pages::{Response, response};
 
 use super::{JSON, body};
-use crate::{
-    experiments::{Evaluation, Flags},
-    proxy::Gateway,
-    serving::pages::{Response, response},
-};
 
 /// The path for all flags. That of one flag has its name as a further segment.
 pub(super) const PATH: &str = "/ofrep/v1/evaluate/flags";

@@ -2,8 +2,7 @@
 
 use http::{HeaderName, HeaderValue, StatusCode};
 use serde_json::json;
-
-use crate::serving::pages::{Response, response};
+use weir_serving::pages::{Response, response};
 
 /// The error of a request that has counted nothing.
 #[derive(Debug)]

@@ -5,12 +5,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::Value;
+use weir_gate_experiments::Outbox;
+use weir_serving::pages::{Response, response};
 
 use super::{JSON, body, problem::Problem};
-use crate::{
-    experiments::Outbox,
-    serving::pages::{Response, response},
-};
 
 pub(super) const PATH: &str = "/v1/track";
 

@@ -8,12 +8,10 @@ use tokio::{
     task::coop::consume_budget,
     time::{Instant, sleep_until, timeout},
 };
+use weir_serving::listen::{BareStream, Closing};
 
 use super::{command::Command, session::Session};
-use crate::{
-    api::{Api, MAX_CALL_BYTES, STALL_TIMEOUT},
-    serving::listen::{BareStream, Closing},
-};
+use crate::api::{Api, MAX_CALL_BYTES, STALL_TIMEOUT};
 
 /// Maximum number of commands of a connection that are decided at once. Further ones wait.
 const MAX_BATCH: usize = 256;

@@ -7,19 +7,17 @@ use std::{future::ready, os::fd::OwnedFd, sync::Arc};
 use futures::StreamExt as _;
 use serde::{Deserialize, Serialize};
 use tokio::net::UnixStream;
+use weir_serving::{
+    SocketAddress,
+    hand_over::{self, Successor},
+    listen::{self, Closing, Listener},
+};
 
 use super::{
     connection::{Connection, End},
     session::Session,
 };
-use crate::{
-    api::{Api, MAX_CONNECTIONS, Token},
-    serving::{
-        SocketAddress,
-        hand_over::{self, Successor},
-        listen::{self, Closing, Listener},
-    },
-};
+use crate::api::{Api, MAX_CONNECTIONS, Token};
 
 /// The state that all connections of the port share.
 pub(crate) struct RedisPort {

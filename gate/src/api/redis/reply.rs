@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use crate::admission::{CallDecision, CallError};
+use weir_admission::{CallDecision, CallError};
 
 /// The version of Redis from which clients infer that RESP3 and `CLIENT SETINFO` are served.
 const REDIS_VERSION: &str = "7.2.0";
@@ -72,7 +72,7 @@ impl Reply {
 
 impl From<Result<CallDecision, CallError>> for Reply {
     fn from(result: Result<CallDecision, CallError>) -> Self {
-        result.map_or_else(Self::error, Self::CallDecision)
+        result.map_or_else(Self::error, Self::Decision)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
+use weir_admission::Quoted;
 
 use super::{
     command::{Command, Verb},
@@ -9,7 +10,7 @@ use super::{
     reply::{Protocol, Reply},
     throttle::Throttle,
 };
-use crate::{admission::Quoted, api::Api};
+use crate::api::Api;
 
 const NO_TOKEN: &str = "NOAUTH Authentication required. Use the gate's token as the password.";
 const WRONG_TOKEN: &str = "WRONGPASS the password is not the token of this gate";

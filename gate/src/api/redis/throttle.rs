@@ -2,13 +2,11 @@
 
 use std::{num::NonZeroU32, str::FromStr, time::Duration};
 
+use weir_admission::{KEY_SPACE, Quoted, whole_seconds};
+use weir_counting::{Charge, Counting, Limit, Outcome, Verdict};
 use weir_model::requests::push_attribute;
 
 use super::reply::Reply;
-use crate::{
-    admission::{KEY_SPACE, Quoted, whole_seconds},
-    counting::{Charge, Counting, Limit, Outcome, Verdict},
-};
 
 /// The name under which keys are hashed. The name of a limit has no dot.
 const NAME: &str = "cl.throttle";

@@ -4,7 +4,7 @@ use std::{env, ffi::OsString, path::PathBuf, process::ExitCode};
 
 use clap::{ArgAction, Parser, builder::BoolishValueParser};
 use serde_json::{Value, json};
-use weir_gate::ratelimit::{LoadError, files::Directory};
+use weir_ratelimit::{LoadError, files::Directory};
 
 pub(crate) const NAME: &str = "ratelimit_config_check";
 

@@ -6,11 +6,9 @@ mod check;
 use std::{env, ffi::OsStr, fmt::Display, io::Write as _, path::Path, process::ExitCode};
 
 use tracing::warn;
-use weir_gate::{
-    counting::StartError,
-    process::system,
-    ratelimit::{self, ServeError},
-};
+use weir_counting::StartError;
+use weir_gate::process::system;
+use weir_ratelimit::ServeError;
 
 #[global_allocator]
 static ALLOCATOR: weir_gate::allocator::Allocator = weir_gate::allocator::Allocator;
@@ -29,7 +27,7 @@ fn main() -> ExitCode {
         sigpipe::reset();
         return check::run();
     }
-    let environment = match ratelimit::from_environment(system::as_text(env::vars_os())) {
+    let environment = match weir_ratelimit::from_environment(system::as_text(env::vars_os())) {
         Ok(environment) => environment,
         Err(error) => return fail(WRONG_USAGE, error),
     };
@@ -47,8 +45,8 @@ fn main() -> ExitCode {
     for warning in &environment.warnings {
         warn!("{warning}");
     }
-    system::allow_all_files();
-    match ratelimit::run(environment.settings) {
+    weir_serving::allow_all_files();
+    match weir_ratelimit::run(environment.settings) {
         Ok(()) => ExitCode::SUCCESS,
         Err(ServeError::Counting(error @ StartError::Peer(_))) => {
             fail(WRONG_USAGE, format!("WEIR_PEERS: {error}"))

@@ -12,11 +12,11 @@ use std::{
 use anyhow::Context as _;
 use clap::{CommandFactory as _, Parser, Subcommand};
 use serde_json::json;
-use weir_gate::{
-    process::{Addresses, Arguments, Inheritance, Plan, request_reload, run, state_dir, system},
-    ratelimit::gate_from_environment,
+use weir_gate::process::{
+    Addresses, Arguments, Inheritance, Plan, request_reload, run, state_dir, system,
 };
 use weir_language::host::socket_address;
+use weir_ratelimit::gate_from_environment;
 
 #[global_allocator]
 static ALLOCATOR: weir_gate::allocator::Allocator = weir_gate::allocator::Allocator;

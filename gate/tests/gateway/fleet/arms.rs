@@ -9,8 +9,8 @@ use http_body::Frame;
 use http_body_util::StreamBody;
 use serde_json::{Value, json};
 use tonic::transport::Endpoint;
-use weir_gate::ratelimit::wire::ratelimit::rate_limit_service_client::RateLimitServiceClient;
 use weir_model::experiment::{SLOTS, text_slot};
+use weir_ratelimit::wire::ratelimit::rate_limit_service_client::RateLimitServiceClient;
 
 use super::hosts::Fleet;
 use crate::gateway::support::{

@@ -2,8 +2,8 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use weir_gate::ratelimit::files::Loaded;
 use weir_gate_core::descriptors::Entry;
+use weir_ratelimit::files::Loaded;
 
 use super::{YEAR, expect, expect_all, overridden};
 use crate::ratelimit::support::{Server, http, limits, request, until};

@@ -6,7 +6,7 @@ use std::time::SystemTime;
 
 use serde_json::{Value, json};
 use tonic::Code as GrpcCode;
-use weir_gate::ratelimit::wire::ratelimit::{
+use weir_ratelimit::wire::ratelimit::{
     Code, DescriptorStatus, Override, RateLimit, RateLimitRequest, RateLimitResponse,
     rate_limit_service_client::RateLimitServiceClient,
 };

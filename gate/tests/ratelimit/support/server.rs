@@ -14,7 +14,7 @@ use tonic::{
     Status,
     transport::{Channel, Endpoint},
 };
-use weir_gate::ratelimit::wire::ratelimit::{
+use weir_ratelimit::wire::ratelimit::{
     Descriptor, Entry, RateLimitRequest, RateLimitResponse,
     rate_limit_service_client::RateLimitServiceClient,
 };

@@ -1,0 +1,180 @@
+//! The reply to a call.
+
+use std::{sync::Arc, time::Duration};
+
+use http::{HeaderName, HeaderValue};
+use serde::{Serialize, Serializer, ser::SerializeStruct as _};
+use weir_counting::{Outcome, PerLimit};
+use weir_model::requests::Allowance;
+
+use super::tickets::Ticket;
+use crate::{
+    limit::Rule,
+    standing::{Standing, standard_headers},
+    step::refusal_of,
+};
+
+/// The reason for an amount that can never fit.
+const TOO_LARGE: &str = "too_large";
+/// The wait after a refusal that has no known end.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// The reply to a call. The default allows it, and names no limit.
+#[derive(Default)]
+pub struct CallDecision {
+    /// The reason for a refusal.
+    pub(super) reason: Option<&'static str>,
+    wait: Duration,
+    /// The name and the remainder of the limit that matters most.
+    pub(super) limit: Option<(Arc<str>, u64)>,
+    pub(super) ticket: Option<Ticket>,
+    findings: PerLimit<Finding>,
+    /// True if the counters include the call.
+    is_counted: bool,
+}
+
+/// The outcome of a call at one enforced limit.
+pub(super) struct Finding {
+    pub(super) rule: Arc<Rule>,
+    pub(super) allowance: Allowance,
+    pub(super) amount: u64,
+    pub(super) outcome: Outcome,
+}
+
+impl CallDecision {
+    /// Combines the outcomes of a call.
+    pub(super) fn new(findings: PerLimit<Finding>, is_counted: bool) -> Self {
+        let remaining = |finding: &Finding| finding.standing(is_counted).remaining();
+        // As at the gateway, refusals that the client has caused come before failures.
+        let refusing = (findings.iter())
+            .filter_map(|finding| Some((finding, finding.reason()?)))
+            .max_by_key(|&(finding, reason)| {
+                (
+                    reason == TOO_LARGE,
+                    reason == "over_limit",
+                    finding.outcome.reset,
+                )
+            });
+        let (named, wait) = match refusing {
+            Some((finding, TOO_LARGE)) => (Some(finding), None),
+            Some((finding, _)) => (Some(finding), Some(finding.outcome.reset)),
+            None => (
+                findings.iter().min_by_key(|finding| remaining(finding)),
+                findings.iter().filter_map(Finding::delay).max(),
+            ),
+        };
+        Self {
+            reason: refusing.map(|(_, reason)| reason),
+            wait: wait.unwrap_or_default(),
+            limit: named.map(|finding| (finding.rule.name.clone(), remaining(finding))),
+            ticket: None,
+            findings,
+            is_counted,
+        }
+    }
+
+    /// Returns the refusal of a gate without a requests file.
+    pub fn no_policy() -> Self {
+        Self::refusal("no_policy", None, RETRY_PAUSE)
+    }
+
+    pub(super) fn too_many_tickets() -> Self {
+        Self::refusal("too_many_tickets", None, RETRY_PAUSE)
+    }
+
+    pub(super) fn suspended() -> Self {
+        Self::refusal("suspended", None, Duration::ZERO)
+    }
+
+    pub(super) fn unknown_ticket() -> Self {
+        Self::refusal("unknown_ticket", None, Duration::ZERO)
+    }
+
+    /// Returns a refusal for which no counter was read.
+    pub(super) fn refusal(reason: &'static str, limit: Option<Arc<str>>, wait: Duration) -> Self {
+        Self {
+            reason: Some(reason),
+            wait,
+            limit: limit.map(|name| (name, 0)),
+            ..Self::default()
+        }
+    }
+
+    /// Returns true if the application may go on.
+    pub const fn is_allowed(&self) -> bool {
+        self.reason.is_none()
+    }
+
+    /// Returns the remainder of [`Self::limit`], or -1 without one.
+    pub fn remaining(&self) -> i64 {
+        self.limit
+            .as_ref()
+            .map_or(-1, |(_, remaining)| remaining.cast_signed())
+    }
+
+    /// Returns the time for which an allowed caller sleeps, or after which a refused call would fit, rounded up.
+    pub fn wait_ms(&self) -> i64 {
+        let wait_ms = self
+            .wait
+            .saturating_add(Duration::from_nanos(999_999))
+            .as_millis();
+        wait_ms.try_into().unwrap_or(i64::MAX)
+    }
+
+    /// Returns the limit that refuses for longest, or else the one with the smallest remainder.
+    pub fn limit(&self) -> &str {
+        self.limit.as_ref().map_or("", |(name, _)| name)
+    }
+
+    /// Returns the label of the reason for a refusal; empty for an allowed call.
+    pub fn reason(&self) -> &'static str {
+        self.reason.unwrap_or_default()
+    }
+
+    /// Returns the ticket of a call with `hold`; empty without one.
+    pub fn ticket(&self) -> String {
+        self.ticket
+            .as_ref()
+            .map(Ticket::to_string)
+            .unwrap_or_default()
+    }
+
+    /// Returns `RateLimit` and `RateLimit-Policy`.
+    pub fn headers(&self) -> impl Iterator<Item = (HeaderName, HeaderValue)> {
+        standard_headers(
+            self.findings
+                .iter()
+                .map(|finding| finding.standing(self.is_counted)),
+        )
+    }
+}
+
+impl Serialize for CallDecision {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut object = serializer.serialize_struct("CallDecision", 6)?;
+        object.serialize_field("allowed", &self.is_allowed())?;
+        object.serialize_field("remaining", &self.remaining())?;
+        object.serialize_field("wait_ms", &self.wait_ms())?;
+        object.serialize_field("limit", self.limit())?;
+        object.serialize_field("reason", self.reason())?;
+        object.serialize_field("ticket", &self.ticket())?;
+        object.end()
+    }
+}
+
+impl Finding {
+    fn reason(&self) -> Option<&'static str> {
+        let (_, _, reason) = refusal_of(self.outcome.verdict)?;
+        let is_too_large = self.amount > self.rule.limit.largest_amount(self.allowance).into();
+        Some(if is_too_large { TOO_LARGE } else { reason })
+    }
+
+    fn delay(&self) -> Option<Duration> {
+        self.rule.delay(self.allowance, &self.outcome)
+    }
+
+    fn standing(&self, is_counted: bool) -> Standing<'_> {
+        self.rule
+            .standing(self.allowance, &self.outcome, is_counted)
+    }
+}

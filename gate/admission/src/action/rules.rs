@@ -1,0 +1,193 @@
+//! The limits of one action, and the path of a call through them.
+
+use std::{sync::Arc, time::Duration};
+
+use weir_counting::{Charge, PerLimit};
+use weir_model::{requests::Action, usage::Sums};
+
+use super::{
+    call::Call,
+    decision::{CallDecision, Finding},
+    error::CallError,
+    fields::Field,
+    figures::CallCounters,
+};
+use crate::{
+    item::{DISPLACED_RETRY_AFTER, Item},
+    limit::Rule,
+    overrides::CustomerOverrides,
+    rules::{Rules, enforced_first},
+    shared::Admission,
+    step::Step,
+    tail::Refused,
+    usage::Account,
+};
+
+/// The rules of one action.
+pub(crate) struct ActionRules {
+    pub(super) declared: Action,
+    pub(super) limits: Vec<Arc<Rule>>,
+    counters: Arc<CallCounters>,
+}
+
+impl Rules {
+    /// Charges all limits of an action, or none.
+    pub async fn take(
+        &self,
+        action: &[u8],
+        fields: &[Field<'_>],
+    ) -> Result<CallDecision, CallError> {
+        let action = self.action(action)?;
+        let result = action.take(self, fields).await;
+        action.counters.count(&result);
+        result
+    }
+
+    /// Gives a call the overrides of its customer, which are kept in `overrides`.
+    pub(super) fn override_call<'a>(
+        &self,
+        call: &mut Call<'a>,
+        overrides: &'a mut CustomerOverrides,
+    ) {
+        if let Some(customer) = call.customer {
+            *overrides = self.admission.overrides().of(customer.as_bytes());
+            call.terms = overrides.terms();
+            call.plan = self.overriding_plan(call.terms).or(call.plan);
+        }
+    }
+
+    pub(super) fn action(&self, name: &[u8]) -> Result<&ActionRules, CallError> {
+        let action = str::from_utf8(name)
+            .ok()
+            .and_then(|name| self.actions.get(name));
+        action.ok_or_else(|| CallError::unknown_action(name, &self.actions))
+    }
+}
+
+impl ActionRules {
+    pub(crate) fn new(admission: &Admission, action: &Action, limits: &[Arc<Rule>]) -> Self {
+        let own = action.limits.iter().map(|&index| &limits[index]);
+        Self {
+            declared: action.clone(),
+            limits: enforced_first(own).cloned().collect(),
+            counters: admission.call_counters(&action.name),
+        }
+    }
+
+    async fn take(&self, rules: &Rules, fields: &[Field<'_>]) -> Result<CallDecision, CallError> {
+        let admission = &rules.admission;
+        let mut overrides = CustomerOverrides::default();
+        let mut call = Call::parse(admission.counting(), &self.declared, fields)?;
+        rules.override_call(&mut call, &mut overrides);
+        let decision = self.decide(admission, &call).await?;
+        if let Some(reason) = decision.reason.filter(|_| admission.tail().has_readers()) {
+            admission.tail().offer(&Refused {
+                status: None,
+                reason,
+                limit: decision.limit.as_ref().map(|(name, _)| &**name),
+                route: Some(&self.declared.name),
+                address: call.address,
+                auth: None,
+                customer: call.customer,
+                target: None,
+            });
+        }
+        Ok(decision)
+    }
+
+    async fn decide(
+        &self,
+        admission: &Admission,
+        call: &Call<'_>,
+    ) -> Result<CallDecision, CallError> {
+        if call.terms.is_suspended() {
+            return Ok(CallDecision::suspended());
+        }
+        let (mut items, mut charges) = self.charges(admission, call)?;
+        let blank = match call.hold.map(|hold| admission.tickets().reserve(hold)) {
+            Some(None) => return Ok(CallDecision::too_many_tickets()),
+            blank => blank.flatten(),
+        };
+        let mut step = match Step::charge(&mut items, &mut charges, call, Duration::MAX).await {
+            Ok(counted) => Step::new(items, counted),
+            Err(displaced) => {
+                self.record(admission, call, false);
+                return Ok(CallDecision::refusal(
+                    displaced.reason,
+                    displaced.limit,
+                    DISPLACED_RETRY_AFTER,
+                ));
+            }
+        };
+        step.conclude();
+        let mut findings = PerLimit::new();
+        for (item, &outcome) in step.enforced() {
+            findings.push(Finding {
+                rule: item.rule.clone(),
+                allowance: item.allowance,
+                amount: call.amount(&item.rule.limit),
+                outcome,
+            });
+        }
+        let is_admitted = step.counted.is_admitted();
+        let mut decision = CallDecision::new(findings, is_admitted);
+        if let Some(blank) = blank.filter(|_| is_admitted) {
+            let usage = admission
+                .usage()
+                .zip(self.account(call))
+                .map(|(usage, account)| usage.defer(account, call.usage(&self.limits)));
+            decision.ticket = Some(admission.tickets().issue(
+                blank,
+                &step.items,
+                step.counted,
+                usage,
+            ));
+        } else {
+            self.record(admission, call, is_admitted);
+        }
+        Ok(decision)
+    }
+
+    /// Adds a call without a ticket to the usage records.
+    fn record(&self, admission: &Admission, call: &Call<'_>, is_admitted: bool) {
+        if let Some((usage, account)) = admission.usage().zip(self.account(call)) {
+            usage.add(
+                account,
+                if is_admitted {
+                    call.usage(&self.limits)
+                } else {
+                    Sums::REFUSAL
+                },
+            );
+        }
+    }
+
+    fn account<'a>(&'a self, call: &Call<'a>) -> Option<Account<'a>> {
+        Some(Account {
+            auth: None,
+            customer: call.customer?,
+            plan: call.plan,
+            route: &self.declared.name,
+        })
+    }
+
+    /// Returns the limits that count a call, and the charge of each.
+    fn charges(
+        &self,
+        admission: &Admission,
+        call: &Call<'_>,
+    ) -> Result<(PerLimit<Item>, PerLimit<Charge>), CallError> {
+        let mut items = PerLimit::with_capacity(self.limits.len());
+        let mut charges = PerLimit::with_capacity(self.limits.len());
+        for rule in &self.limits {
+            if call.exemption(rule)?.is_none()
+                && !rule.is_suspended(admission.counting())
+                && let Some(allowance) = call.terms.allowance(&rule.limit, call.plan)
+            {
+                items.push(Item::of(rule, allowance, None));
+                charges.push(call.charge(rule, allowance));
+            }
+        }
+        Ok((items, charges))
+    }
+}

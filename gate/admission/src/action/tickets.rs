@@ -1,0 +1,237 @@
+//! Tickets, which stand for the hits and slots of calls with `hold`.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt, mem,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::{Duration, Instant},
+};
+
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore},
+    time::sleep,
+};
+use weir_counting::{Reservation, Verdict};
+
+use super::{
+    decision::CallDecision,
+    error::CallError,
+    fields::{Field, values},
+};
+use crate::{
+    figures::{Counters, Event},
+    item::Item,
+    shared::Admission,
+    usage::Deferred,
+};
+
+/// Maximum number of tickets of a gate. Further calls with `hold` are refused before anything is charged.
+const MAX_TICKETS: usize = 100_000;
+/// The time between two searches for expired tickets, whose slots return that much too late at most.
+const SWEEP_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The random name of a ticket.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Ticket(u128);
+
+/// A ticket that is not issued yet, but counts against [`MAX_TICKETS`].
+pub(super) struct Blank {
+    ticket: Ticket,
+    hold: Duration,
+    place: OwnedSemaphorePermit,
+}
+
+/// The open tickets of a gate. Clones share them.
+#[derive(Clone)]
+pub(crate) struct Tickets {
+    places: Arc<Semaphore>,
+    open: Arc<Mutex<Open>>,
+}
+
+/// Invariants: `ends` has exactly the tickets of `holdings`, and a task sweeps them unless there are none.
+#[derive(Default)]
+struct Open {
+    holdings: BTreeMap<Ticket, Holding>,
+    ends: BTreeSet<(Instant, Ticket)>,
+    is_swept: bool,
+}
+
+/// The hits of one call. Dropping it frees the slots, leaves the rest charged, and records the usage.
+struct Holding {
+    counted: Reservation,
+    /// The position and the figures of each limit that has counted tokens.
+    token_limits: Vec<(usize, Arc<Counters>)>,
+    usage: Option<Box<Deferred>>,
+    ends_at: Instant,
+    _place: OwnedSemaphorePermit,
+}
+
+impl Admission {
+    /// Frees the slots of a ticket, and sets its tokens to those in `fields`, also beyond the limits.
+    pub fn settle(&self, ticket: &[u8], fields: &[Field<'_>]) -> Result<CallDecision, CallError> {
+        let [tokens] = values(fields, ["tokens"], &[])?;
+        let tokens = tokens
+            .amount()?
+            .map(|tokens| u32::try_from(tokens).unwrap_or(u32::MAX));
+        Ok(self.tickets().redeem(ticket, |holding| {
+            if let Some(usage) = &mut holding.usage {
+                usage.settle(tokens.map(u64::from));
+            }
+            let Some(tokens) = tokens else { return };
+            for (index, counters) in &holding.token_limits {
+                counters.add(Event::CostRead, tokens.into());
+                holding.counted.settle(*index, tokens.into());
+            }
+        }))
+    }
+
+    /// Gives back all that the call of a ticket has taken.
+    pub fn cancel(&self, ticket: &[u8], fields: &[Field<'_>]) -> Result<CallDecision, CallError> {
+        values(fields, [], &[])?;
+        Ok(self.tickets().redeem(ticket, |holding| {
+            holding.counted.refund();
+            if let Some(usage) = &mut holding.usage {
+                usage.cancel();
+            }
+        }))
+    }
+
+    /// Lets all tickets expire.
+    pub fn close_tickets(&self) {
+        let mut open = self.tickets().lock();
+        open.ends.clear();
+        open.holdings.clear();
+    }
+}
+
+impl Tickets {
+    pub(crate) fn new() -> Self {
+        Self {
+            places: Arc::new(Semaphore::new(MAX_TICKETS)),
+            open: Arc::default(),
+        }
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        MAX_TICKETS - self.places.available_permits()
+    }
+
+    pub(super) fn are_exhausted(&self) -> bool {
+        self.count() == MAX_TICKETS
+    }
+
+    /// Returns `None` if no further ticket can be issued.
+    pub(super) fn reserve(&self, hold: Duration) -> Option<Blank> {
+        let place = self.places.clone().try_acquire_owned().ok()?;
+        let mut random = [0; size_of::<Ticket>()];
+        aws_lc_rs::rand::fill(&mut random).ok()?;
+        let ticket = Ticket(u128::from_ne_bytes(random));
+        Some(Blank {
+            ticket,
+            hold,
+            place,
+        })
+    }
+
+    /// Keeps the hits of an admitted call until its ticket is used or expires.
+    pub(super) fn issue(
+        &self,
+        Blank {
+            ticket,
+            hold,
+            place,
+        }: Blank,
+        items: &[Item],
+        counted: Reservation,
+        usage: Option<Deferred>,
+    ) -> Ticket {
+        let token_limits = (items.iter().zip(counted.outcomes()).enumerate())
+            .filter(|(_, (item, outcome))| {
+                item.rule.limit.cost.is_some() && outcome.verdict == Verdict::Within
+            })
+            .map(|(index, (item, _))| (index, item.rule.counters.clone()));
+        let holding = Holding {
+            token_limits: token_limits.collect(),
+            counted,
+            usage: usage.map(Box::new),
+            ends_at: Instant::now() + hold,
+            _place: place,
+        };
+        let mut open = self.lock();
+        open.ends.insert((holding.ends_at, ticket));
+        open.holdings.insert(ticket, holding);
+        if !mem::replace(&mut open.is_swept, true) {
+            tokio::spawn(self.clone().sweep());
+        }
+        ticket
+    }
+
+    fn redeem(&self, text: &[u8], finish: impl FnOnce(&mut Holding)) -> CallDecision {
+        let holding = Ticket::parse(text).and_then(|ticket| self.lock().remove(ticket));
+        match holding.filter(|holding| Instant::now() < holding.ends_at) {
+            Some(mut holding) => {
+                finish(&mut holding);
+                CallDecision::default()
+            }
+            None => CallDecision::unknown_ticket(),
+        }
+    }
+
+    /// Drops expired tickets until none is open.
+    async fn sweep(self) {
+        loop {
+            sleep(SWEEP_INTERVAL).await;
+            let now = Instant::now();
+            let mut open = self.lock();
+            while let Some(&(_, ticket)) = open.ends.first().filter(|(end, _)| *end <= now) {
+                open.remove(ticket);
+            }
+            if open.ends.is_empty() {
+                open.is_swept = false;
+                return;
+            }
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Open> {
+        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Open {
+    fn remove(&mut self, ticket: Ticket) -> Option<Holding> {
+        let holding = self.holdings.remove(&ticket)?;
+        self.ends.remove(&(holding.ends_at, ticket));
+        Some(holding)
+    }
+}
+
+impl Ticket {
+    fn parse(text: &[u8]) -> Option<Self> {
+        u128::from_str_radix(str::from_utf8(text).ok()?, 16)
+            .ok()
+            .map(Self)
+    }
+}
+
+impl fmt::Display for Ticket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:032x}", self.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tickets_are_distinct_and_bounded() {
+        let tickets = Tickets::new();
+        let reserve = || tickets.reserve(Duration::ZERO);
+        let mut blanks: Vec<_> = (0..=MAX_TICKETS).filter_map(|_| reserve()).collect();
+        let names: BTreeSet<_> = blanks.iter().map(|blank| blank.ticket).collect();
+        assert_eq!([blanks.len(), names.len()], [MAX_TICKETS; 2]);
+        blanks.pop();
+        assert!(reserve().is_some());
+    }
+}

@@ -1,0 +1,272 @@
+//! A limit of the policy: the charge of a request, and its refusal.
+
+use std::{net::IpAddr, sync::Arc, time::Duration};
+
+use http::{StatusCode, header::RETRY_AFTER};
+use weir_counting::{Charge, Counting, Limit, Outcome, Verdict};
+use weir_gate_experiments::{Condition, Scope};
+use weir_model::requests::{Allowance, PrefixLengths, RequestLimit, Window};
+
+use crate::{
+    cost::Tariff,
+    crowd::Crowd,
+    figures::Counters,
+    refusal::{Refusal, RefusalContent},
+    requester::Requester,
+    shared::Admission,
+    standing::{Standing, whole_seconds},
+    subject::Subject,
+};
+
+/// The first value in the keys of these limits. No domain of the rate limit service is empty, so the
+/// two share no counter.
+pub const KEY_SPACE: &str = "";
+
+/// A limit with its figures.
+pub(crate) struct Rule {
+    pub(crate) name: Arc<str>,
+    pub(crate) limit: RequestLimit,
+    /// Present if the cost comes from the response.
+    pub(crate) tariff: Option<Arc<Tariff>>,
+    pub(crate) counters: Arc<Counters>,
+    pub(crate) crowd: Arc<Crowd>,
+    /// The arms of experiments in which it applies.
+    pub(crate) condition: Condition,
+    /// True if it has minimums or blocks.
+    pub(crate) has_companions: bool,
+    /// The name in the keys of its counters.
+    key_name: String,
+    /// The name under which the counters of its holders have their bound of keys.
+    holders_name: String,
+    /// The number of limits that divide the room for shared counters.
+    sharing_limits: usize,
+}
+
+/// A limit on one route.
+pub(crate) struct RouteRule {
+    pub(crate) rule: Arc<Rule>,
+    /// The amount that a request takes before it is forwarded.
+    pub(crate) hits: u32,
+}
+
+impl Rule {
+    pub(crate) fn new(
+        admission: &Admission,
+        limit: &RequestLimit,
+        scope: &Scope,
+        sharing_limits: usize,
+    ) -> Self {
+        let name = limit.name.as_str().into();
+        let counters = admission.counters(&name);
+        counters.set_has_minimum(limit.minimum.is_some());
+        Self {
+            counters,
+            holders_name: format!("{name}.minimum"),
+            crowd: admission.crowd(&name),
+            name,
+            tariff: Tariff::new(limit),
+            limit: limit.clone(),
+            condition: scope.condition,
+            has_companions: limit.minimum.is_some() || limit.block_for.is_some(),
+            key_name: scope.counters.as_ref().unwrap_or(&limit.name).clone(),
+            sharing_limits,
+        }
+    }
+
+    /// Returns the numbers for a request; `None` if they are unlimited.
+    pub(crate) fn allowance(&self, subject: &Subject<'_>) -> Option<Allowance> {
+        subject.terms.allowance(&self.limit, subject.plan)
+    }
+
+    /// Returns true while a strict limit in shadow mode counts nothing, since it would make the whole step unavailable.
+    pub(crate) fn is_suspended(&self, counting: &Counting) -> bool {
+        self.limit.is_shadow && self.limit.is_strict && !counting.is_ready()
+    }
+
+    /// Returns a charge for the counter that a network shares. These counters have room beside the limit's own, and
+    /// keys are hashed onto a fixed number of them, so that they leave room for other limits.
+    pub(crate) fn shared_charge(&self, counting: &Counting, key: &str, own: Charge) -> Charge {
+        let slots = counting.room(&own).shared_counters(self.sharing_limits);
+        let slot = counting.fingerprint(key.as_bytes()) % slots as u64;
+        let key = counting.key(
+            &format!("{}/shared", self.name),
+            [KEY_SPACE, &self.key_name, &slot.to_string()],
+        );
+        Charge { key, ..own }
+    }
+
+    /// Returns the numbers and the charge of a client's own bucket within the limit's `allowance`; `None` if it has no
+    /// minimum.
+    pub(crate) fn holder_charge(
+        &self,
+        requester: &impl Requester,
+        allowance: Allowance,
+        hits: i64,
+    ) -> Option<(Allowance, Charge)> {
+        let own = self
+            .limit
+            .minimum
+            .as_ref()?
+            .part_for(requester.plan())
+            .of(allowance)?;
+        let values = [
+            KEY_SPACE,
+            &self.key_name,
+            &requester.key(&self.limit),
+            &requester.holder_key(&self.limit)?,
+        ];
+        let key = requester.counting().key(&self.holders_name, values);
+        Some((own, Charge::new(key, numbers(own), hits)))
+    }
+
+    /// Returns the state of a counter after an outcome, with its hits or without them.
+    pub(crate) fn standing(
+        &self,
+        allowance: Allowance,
+        outcome: &Outcome,
+        is_counted: bool,
+    ) -> Standing<'_> {
+        Standing {
+            limit: &self.name,
+            allowance,
+            is_in_tokens: self.limit.cost.is_some(),
+            is_advertised: self.limit.is_advertised,
+            refuses: outcome.verdict != Verdict::Within,
+            count: if is_counted {
+                outcome.after
+            } else {
+                outcome.before
+            },
+            reset: outcome.reset,
+        }
+    }
+
+    /// Returns the time until the tokens of an admitted charge have returned, if it has overdrawn the bucket.
+    pub(crate) fn delay(&self, allowance: Allowance, outcome: &Outcome) -> Option<Duration> {
+        let is_overdrawn = self.limit.wait.is_some() && outcome.after > allowance.capacity().into();
+        is_overdrawn.then_some(outcome.reset)
+    }
+
+    /// Returns the refusal with a reason of this limit.
+    pub(crate) fn refusal(
+        &self,
+        status: StatusCode,
+        reason: &'static str,
+        retry_after: Duration,
+    ) -> Refusal {
+        let seconds = whole_seconds(retry_after).max(1);
+        let mut refusal = Refusal::new(status, reason).with(RETRY_AFTER, seconds);
+        refusal.limit = Some(self.name.clone());
+        if status == StatusCode::TOO_MANY_REQUESTS {
+            let template = &self.limit.refusal;
+            refusal.status = template
+                .status
+                .and_then(|own| own.try_into().ok())
+                .unwrap_or(status);
+            refusal.content = template.fill(&self.name, seconds).and_then(|body| {
+                Some(Box::new(RefusalContent::Body(
+                    template.content_type.parse().ok()?,
+                    body,
+                )))
+            });
+        }
+        refusal
+    }
+
+    /// Refuses a request in which a service could find another value than the limit.
+    pub(crate) fn check_values(&self, subject: &Subject<'_>) -> Result<(), Refusal> {
+        self.check_body(subject)?;
+        let mut parts = self.limit.per.iter();
+        match parts.find(|part| subject.head.repeats(part)) {
+            Some(part) => Err(self.bad_request(
+                "repeated_value",
+                format!("the request has different values for {part}"),
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Does so for the fields of the body.
+    #[inline]
+    pub(crate) fn check_body(&self, subject: &Subject<'_>) -> Result<(), Refusal> {
+        match subject.body.and_then(|body| body.fault(&self.limit)) {
+            Some((name, fault)) => Err(self.bad_request(
+                "invalid_body",
+                format!("cannot read the field {name:?}: {fault}"),
+            )),
+            None => Ok(()),
+        }
+    }
+
+    #[cold]
+    fn bad_request(&self, reason: &'static str, detail: String) -> Refusal {
+        Refusal {
+            limit: Some(self.name.clone()),
+            content: Some(Box::new(RefusalContent::Detail(detail))),
+            ..Refusal::new(StatusCode::BAD_REQUEST, reason)
+        }
+    }
+
+    /// Returns a charge that may be held for `wait`, but not beyond `time_left`.
+    pub(crate) fn charge(
+        &self,
+        counting: &Counting,
+        key: &str,
+        allowance: Allowance,
+        hits: u32,
+        time_left: Duration,
+    ) -> Charge {
+        let key = counting.key(&self.name, [KEY_SPACE, &self.key_name, key]);
+        let wait = self.limit.wait.unwrap_or_default();
+        Charge {
+            is_strict: self.limit.is_strict,
+            overdraft: tokens_within(allowance, wait.min(time_left)),
+            max_overdraft: tokens_within(allowance, wait),
+            headroom: self.limit.headroom(allowance),
+            ..Charge::new(key, numbers(allowance), hits.into())
+        }
+    }
+}
+
+/// Returns an IPv4 address, or the first address of an IPv6 client's network.
+pub fn client_network(address: IpAddr) -> IpAddr {
+    PrefixLengths::CLIENT.network(address).address()
+}
+
+/// Returns the number of whole tokens that return to a bucket in this time.
+fn tokens_within(allowance: Allowance, time: Duration) -> u32 {
+    let Allowance::Rate {
+        seconds, tokens, ..
+    } = allowance
+    else {
+        return 0;
+    };
+    if time.is_zero() {
+        return 0;
+    }
+    let period = Duration::from_secs(seconds.get());
+    let returned = time.as_nanos() * u128::from(tokens.get()) / period.as_nanos();
+    returned.try_into().unwrap_or(u32::MAX)
+}
+
+const fn numbers(allowance: Allowance) -> Limit {
+    match allowance {
+        Allowance::Rate {
+            seconds,
+            tokens,
+            burst,
+        } => Limit::Bucket {
+            seconds,
+            tokens,
+            burst,
+        },
+        Allowance::Quota { window, quota } => Limit::Quota {
+            seconds: match window {
+                Window::Seconds(seconds) => seconds,
+                Window::CalendarMonth => Limit::CALENDAR_MONTH,
+            },
+            quota,
+        },
+        Allowance::Concurrent { slots } => Limit::Slots { slots },
+    }
+}

@@ -1,0 +1,234 @@
+//! The reset of one counter by an operator.
+
+use std::{iter::once, net::IpAddr, time::Duration};
+
+use percent_encoding::percent_decode_str;
+use weir_gate_core::crowding;
+use weir_model::requests::{Allowance, Per, RequestLimit, push_attribute};
+
+use crate::{block::Block, limit::Rule, rules::Rules, subject::hashed};
+
+/// The reason why a counter was not reset.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "each message describes its variant")]
+pub enum ResetError {
+    #[error("no request limit {name:?}; limits: {known}")]
+    UnknownLimit { name: String, known: String },
+    #[error("limit {0:?} counts requests in flight; their slots return when they end")]
+    Concurrent(String),
+    #[error("limit {0:?} has one counter for all; leave out the key")]
+    NoKeys(String),
+    /// The message does not repeat the key, which may contain a credential.
+    #[error("that is no key of limit {name:?}; expected {form}, as `weir explain` shows it")]
+    Key { name: String, form: String },
+    #[error("the owner of the counter did not confirm the reset; try again")]
+    Unconfirmed,
+}
+
+impl Rules {
+    /// Gives a key its whole limit again. Returns the key in its usual spelling.
+    pub async fn reset(&self, name: &str, key: &str) -> Result<String, ResetError> {
+        let Some(rule) = self.limits.iter().find(|rule| *rule.name == *name) else {
+            let known: Vec<_> = self.limits.iter().map(|rule| &*rule.name).collect();
+            let known = if known.is_empty() {
+                "none".to_owned()
+            } else {
+                known.join(", ")
+            };
+            return Err(ResetError::UnknownLimit {
+                name: name.to_owned(),
+                known,
+            });
+        };
+        if matches!(rule.limit.allowance, Allowance::Concurrent { .. }) {
+            return Err(ResetError::Concurrent(name.to_owned()));
+        }
+        let (values, only_plan) = split_own_bucket(&rule.limit, key);
+        let mut key = self
+            .parse_key(rule, values)
+            .ok_or_else(|| key_error(rule))?;
+        let counting = self.admission.counting();
+        // Arms of experiments, and plans with another period, may have a counter of their own.
+        for rule in self.limits.iter().filter(|rule| *rule.name == *name) {
+            let limit = &rule.limit;
+            let of_plans = limit
+                .plans
+                .iter()
+                .filter_map(|(plan, own)| Some((Some(&**plan), (*own)?)));
+            for (plan, allowance) in once((None, limit.allowance)).chain(of_plans) {
+                if only_plan.is_some_and(|only| plan != Some(only)) {
+                    continue;
+                }
+                let mut key = key.clone();
+                limit.push_own_bucket(&mut key, plan);
+                let charge = rule.charge(counting, &key, allowance, 0, Duration::ZERO);
+                let shared = rule.shared_charge(counting, &key, charge);
+                let is_reset = matches!(allowance, Allowance::Concurrent { .. })
+                    || counting.reset(charge).await
+                        && (!rule.crowd.is_watched() || counting.reset(shared).await);
+                let is_unblocked = match Block::of(limit, charge) {
+                    Some(block) => block.end(counting).await,
+                    None => true,
+                };
+                if !is_reset || !is_unblocked {
+                    return Err(ResetError::Unconfirmed);
+                }
+            }
+        }
+        rule.limit.push_own_bucket(&mut key, only_plan);
+        Ok(key)
+    }
+
+    /// Returns a key in its usual spelling, if some request or call can have it.
+    fn parse_key(&self, rule: &Rule, text: &str) -> Option<String> {
+        let per = &rule.limit.per;
+        if per.is_empty() {
+            return text.is_empty().then(String::new);
+        }
+        let mut pieces = text.split(',');
+        // Further commas belong to the customer's name, or to the only value.
+        let surplus = pieces.clone().count().checked_sub(per.len())?;
+        let values = per.iter().map(|part| {
+            let count = if *part == Per::Customer || per.len() == 1 {
+                1 + surplus
+            } else {
+                1
+            };
+            let value: Vec<_> = pieces.by_ref().take(count).collect();
+            self.parse_value(rule, part, &value.join(","))
+        });
+        let values: Vec<_> = values.collect::<Option<_>>()?;
+        pieces.next().is_none().then(|| values.join(","))
+    }
+
+    /// Parses a part of a key as `weir explain` shows it, or the value that a client sends.
+    fn parse_value(&self, rule: &Rule, part: &Per, text: &str) -> Option<String> {
+        let trimmed = text.trim();
+        let is_auth = |(auth, name): (&str, &str)| {
+            !name.is_empty() && self.entries.iter().any(|entry| entry.name == auth)
+        };
+        let network = parse_network(trimmed, rule);
+        match part {
+            Per::Route => {
+                let mut routes = self.routes.iter().flat_map(|route| &route.declared);
+                let is_route = rule.limit.has_routes && routes.any(|route| route.name == trimmed);
+                let is_action = rule.limit.has_actions && self.actions.contains_key(trimmed);
+                (is_route || is_action).then(|| trimmed.to_owned())
+            }
+            Per::Customer | Per::User | Per::Attribute(_) if text.is_empty() => None,
+            // A call can name any customer. On a route, an address stands for an anonymous one.
+            Per::Customer if rule.limit.has_actions => network
+                .filter(|_| rule.limit.has_routes)
+                .or_else(|| Some(text.to_owned())),
+            Per::Customer if text.trim_start().split_once('/').is_some_and(is_auth) => {
+                Some(text.trim_start().to_owned())
+            }
+            Per::Customer | Per::Address => network,
+            Per::User if rule.limit.has_routes && network.is_some() => network,
+            Per::User if !rule.limit.has_actions && !text.split_once('/').is_some_and(is_auth) => {
+                None
+            }
+            Per::User => Some(parse_user(text)),
+            Per::Plan => Some(
+                part.label().to_owned()
+                    + &parse_attribute(text.strip_prefix(part.label()).unwrap_or(text)),
+            ),
+            Per::Attribute(_) => Some(parse_attribute(text)),
+            _ if network.is_some() => network,
+            _ if trimmed.starts_with(part.label()) => Some(trimmed.to_owned()),
+            Per::Host => part.encode(weir_routing::host_name(trimmed).as_bytes()),
+            Per::Path(_) => part.encode(&weir_routing::variable(&format!("/{trimmed}"), 0)?),
+            Per::Query(_) => hashed(
+                self.admission.counting(),
+                part,
+                trimmed.replace('+', " ").as_bytes(),
+            ),
+            Per::Body(_) => hashed(self.admission.counting(), part, text.as_bytes()),
+            Per::Header(_) | Per::Cookie(_) => {
+                hashed(self.admission.counting(), part, trimmed.as_bytes())
+            }
+        }
+    }
+}
+
+/// Divides a key into the values of `per` and the plan whose own bucket it names. Without a plan it names all buckets.
+fn split_own_bucket<'a>(limit: &'a RequestLimit, key: &'a str) -> (&'a str, Option<&'a str>) {
+    let (values, last) = key.rsplit_once(',').unwrap_or(("", key));
+    let is_named = |plan: &&String| {
+        let mut own = String::new();
+        limit.push_own_bucket(&mut own, Some(plan));
+        !own.is_empty() && own == last.trim()
+    };
+    match limit.plans.keys().find(is_named) {
+        Some(plan) => (values, Some(plan)),
+        None => (key, None),
+    }
+}
+
+/// Encodes the value of an attribute, unless it is encoded already.
+fn parse_attribute(text: &str) -> String {
+    let encode = |value: &[u8]| {
+        let mut key = String::new();
+        push_attribute(&mut key, value);
+        key
+    };
+    match encode(&Vec::from_iter(percent_decode_str(text))) {
+        key if key == text => key,
+        _ => encode(text.as_bytes()),
+    }
+}
+
+/// Parses `USER` or `CUSTOMER/USER`. A slash in the user's name is written as `%2F`.
+fn parse_user(text: &str) -> String {
+    let pieces: Vec<_> = text.split("%2F").map(parse_attribute).collect();
+    pieces.join("%2F")
+}
+
+/// Parses an address, the network by which a limit counts it, or a wider one that may share a counter.
+fn parse_network(text: &str, rule: &Rule) -> Option<String> {
+    let (address, length) = text.split_once('/').unwrap_or((text, ""));
+    let address: IpAddr = address.trim_matches(['[', ']']).parse().ok()?;
+    let mut networks = crowding::networks(address, rule.limit.prefix, true);
+    if !rule.crowd.is_watched() {
+        networks.truncate(1);
+    }
+    let network = networks
+        .into_iter()
+        .find(|network| length.is_empty() || length.parse() == Ok(network.length()))?;
+    let mut value = String::new();
+    RequestLimit::push_network(&mut value, network);
+    Some(value)
+}
+
+fn key_error(rule: &Rule) -> ResetError {
+    let name = rule.name.to_string();
+    let forms = rule.limit.per.iter().map(|part| match part {
+        Per::Address => "ADDRESS",
+        Per::Customer if !rule.limit.has_routes => "CUSTOMER",
+        Per::Customer => "AUTH/CUSTOMER",
+        Per::User if !rule.limit.has_routes => "[CUSTOMER/]USER",
+        Per::User => "AUTH/CUSTOMER/USER",
+        Per::Plan => "PLAN",
+        Per::Route if !rule.limit.has_routes => "ACTION",
+        Per::Route => "ROUTE",
+        Per::Host => "HOST",
+        Per::Path(_)
+        | Per::Header(_)
+        | Per::Cookie(_)
+        | Per::Query(_)
+        | Per::Body(_)
+        | Per::Attribute(_) => "VALUE",
+    });
+    let mut form = forms.collect::<Vec<_>>().join(",");
+    if rule.limit.has_buckets_for_plans() {
+        form += if form.is_empty() {
+            "[plan:NAME]"
+        } else {
+            "[,plan:NAME]"
+        };
+    }
+    match form {
+        form if form.is_empty() => ResetError::NoKeys(name),
+        form => ResetError::Key { name, form },
+    }
+}

@@ -1,0 +1,236 @@
+//! The thread that keeps the counters of a server without a fleet.
+//!
+//! Each process writes its counters and copies to a file of its own. It takes in the files of processes that have
+//! ended, and deletes them once its own file has their counters. A long file is replaced in the same way, a few
+//! partitions at a time, so that no second set of all counters is ever in memory.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs::{self, File},
+    io::{self, BufReader},
+    mem,
+    path::{Path, PathBuf},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, Ordering},
+        mpsc,
+    },
+    thread,
+    time::Duration,
+};
+
+use tokio::sync::oneshot;
+use tracing::{info, warn};
+use weir_gate_core::{Key, Partition};
+use weir_model::partition::StoreId;
+
+use super::{
+    format,
+    store::{Store, identities, open_locked, path_of},
+};
+use crate::peers::hub::{Hub, now};
+
+/// The pause between two writes. With a slow write, a killed server still loses less than a second.
+const PERIOD: Duration = Duration::from_millis(250);
+/// Maximum number of keys that are read from the engine at once, so that requests wait for about a millisecond.
+const MAX_KEYS_AT_ONCE: usize = 4_096;
+/// Maximum number of keys in one write. Further ones follow without a pause.
+const MAX_KEYS_PER_WRITE: usize = 16_384;
+
+/// The handle of the thread. The thread ends with it.
+pub(crate) struct Keeper {
+    finish: mpsc::SyncSender<oneshot::Sender<()>>,
+    is_failing: Arc<AtomicBool>,
+}
+
+/// Invariant: the files here and the engine's changed keys together have every counter, unless a write has failed.
+struct Files {
+    directory: PathBuf,
+    store: Store,
+    /// The partitions whose unchanged counters `store` lacks.
+    backlog: Vec<Partition>,
+    /// This process's last file, and the locked files of ended processes, until `store` has their counters.
+    replaced: Option<Store>,
+    absorbed: Vec<(PathBuf, File)>,
+    /// The files that the log has named as unreadable.
+    unreadable: BTreeSet<StoreId>,
+    is_failing: Arc<AtomicBool>,
+}
+
+impl Keeper {
+    /// Gives the counters of ended processes to the engine, and starts the thread.
+    pub(crate) fn start(directory: &Path, id: StoreId, hub: &Arc<Hub>) -> Self {
+        let is_failing = Arc::<AtomicBool>::default();
+        let mut files = Files {
+            directory: directory.to_owned(),
+            store: Store::new(directory, id),
+            backlog: Partition::all().collect(),
+            replaced: None,
+            absorbed: Vec::new(),
+            unreadable: BTreeSet::new(),
+            is_failing: is_failing.clone(),
+        };
+        files.absorb(hub);
+        let (finish, finishing) = mpsc::sync_channel(1);
+        let hub = Arc::downgrade(hub);
+        thread::spawn(move || files.run(&hub, &finishing));
+        Self { finish, is_failing }
+    }
+
+    pub(crate) fn is_failing(&self) -> bool {
+        self.is_failing.load(Ordering::Relaxed)
+    }
+
+    /// Writes the last changes, and leaves the file to the next process.
+    pub(crate) async fn finish(&self) {
+        let (done, is_done) = oneshot::channel();
+        let _ = self.finish.try_send(done);
+        let _ = is_done.await;
+    }
+}
+
+impl Files {
+    fn run(
+        mut self,
+        hub: &Weak<Hub>,
+        finishing: &mpsc::Receiver<oneshot::Sender<()>>,
+    ) -> Option<()> {
+        loop {
+            self.save(&*hub.upgrade()?);
+            let finish = finishing.recv_timeout(PERIOD);
+            let hub = hub.upgrade()?;
+            if let Ok(done) = finish {
+                self.save(&hub);
+                // The file may have been damaged since its first writes.
+                self.start_next_file();
+                let _ = self.catch_up(&hub);
+                drop(self);
+                return done.send(()).ok();
+            }
+            self.absorb(&hub);
+        }
+    }
+
+    /// Raises the engine's counters to those in the files that no process has locked.
+    fn absorb(&mut self, hub: &Hub) {
+        let mut others = identities(&self.directory).unwrap_or_default();
+        others.retain(|&id| id != self.store.id);
+        self.unreadable.retain(|id| others.contains(id));
+        for id in others {
+            let path = path_of(&self.directory, id);
+            if let Err(error) = self.absorb_file(&path, hub)
+                && self.unreadable.insert(id)
+            {
+                warn!(file = %path.display(), %error, "cannot read earlier counters; counting without them, and trying again");
+            }
+        }
+    }
+
+    fn absorb_file(&mut self, path: &Path, hub: &Hub) -> io::Result<()> {
+        let Some(file) = open_locked(path)? else {
+            return Ok(());
+        };
+        let unix = now().unix;
+        let mut latest = BTreeMap::new();
+        let content = format::scan(BufReader::new(&file), unix, |record| {
+            match record.has_expired(unix) {
+                true => latest.remove(&record.key),
+                false => latest.insert(record.key, record.counter),
+            };
+        })?;
+        // The engine's trees grow into the memory that this one frees.
+        let mut counters = latest.into_iter();
+        while counters.len() > 0 {
+            hub.with_engine(|engine, now| {
+                engine.restore(counters.by_ref().take(MAX_KEYS_AT_ONCE), now)
+            });
+        }
+        if let Some(damage) = content.damage {
+            warn!(file = %path.display(), "using only a part of the counters: {damage}");
+        }
+        self.absorbed.push((path.to_owned(), file));
+        Ok(())
+    }
+
+    /// Writes all that the file lacks, and logs when that begins or ceases to fail.
+    fn save(&mut self, hub: &Hub) {
+        let was_incomplete = !self.backlog.is_empty();
+        let written = self.catch_up(hub);
+        let was_failing = self.is_failing.swap(written.is_err(), Ordering::Relaxed);
+        let directory = self.directory.display();
+        match written {
+            Ok(()) if was_incomplete => info!(%directory, "keeping the counters on disk"),
+            Ok(()) => {}
+            Err(error) => {
+                self.backlog = Partition::all().collect();
+                if !was_failing {
+                    warn!(%directory, %error, "cannot write the counters; counting in memory, so a restart loses them");
+                }
+            }
+        }
+    }
+
+    fn catch_up(&mut self, hub: &Hub) -> io::Result<()> {
+        if !self.backlog.is_empty() || !self.store.path().exists() {
+            // This restores a deleted file, and spares requests the wait for counters that cannot be written.
+            self.store.append(&[], now().unix)?;
+        } else if self.store.is_long() {
+            self.start_next_file();
+        }
+        let is_new = !self.backlog.is_empty();
+        loop {
+            let keys = self.next_keys(hub);
+            for keys in keys.chunks(MAX_KEYS_PER_WRITE) {
+                self.write(keys, hub)?;
+            }
+            if self.backlog.is_empty() {
+                break;
+            }
+        }
+        if is_new {
+            self.store.mark_compact();
+        }
+        // A file that cannot be deleted stays locked, so that it is not taken in again.
+        self.absorbed
+            .retain(|(path, _)| fs::remove_file(path).is_err() && path.exists());
+        if let Some(replaced) = self.replaced.take() {
+            let _ = fs::remove_file(replaced.path());
+        }
+        Ok(())
+    }
+
+    /// Begins a file that will replace the present one, unless that is still incomplete.
+    fn start_next_file(&mut self) {
+        if self.backlog.is_empty() {
+            let next = Store::new(&self.directory, StoreId(self.store.id.0.wrapping_add(1)));
+            self.replaced = Some(mem::replace(&mut self.store, next));
+            self.backlog = Partition::all().collect();
+        }
+    }
+
+    /// Returns the changed keys, and those of the next partitions in the backlog.
+    fn next_keys(&mut self, hub: &Hub) -> Vec<Key> {
+        let changed = hub.with_engine(|engine, _| engine.take_changed_keys());
+        let mut keys = changed.unwrap_or_else(|| {
+            self.backlog = Partition::all().collect();
+            Vec::new()
+        });
+        let enough = keys.len() + MAX_KEYS_PER_WRITE / 2;
+        while let Some(partition) = self.backlog.pop_if(|_| keys.len() < enough) {
+            hub.with_engine(|engine, _| keys.extend(engine.keys_of(partition)));
+        }
+        keys.sort_unstable();
+        keys.dedup();
+        keys
+    }
+
+    fn write(&mut self, keys: &[Key], hub: &Hub) -> io::Result<()> {
+        let mut records = Vec::with_capacity(keys.len());
+        for chunk in keys.chunks(MAX_KEYS_AT_ONCE) {
+            hub.with_engine(|engine, now| {
+                records.extend(chunk.iter().map(|&key| engine.record_of(key, now)))
+            });
+        }
+        self.store.append(&records, now().unix)
+    }
+}

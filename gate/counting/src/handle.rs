@@ -1,0 +1,322 @@
+//! A server's handle to the counters.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use tokio::{
+    runtime::Handle,
+    time::{Instant, timeout_at},
+};
+use tracing::warn;
+use weir_gate_core::{Charge, Handicap, Key, Outcome, Verdict, crowding::Room};
+use weir_proto::gate::v1::Level;
+
+use crate::{
+    PerLimit,
+    membership::{Membership, unreached_owners},
+    metrics::{self, Metric},
+    peers::hub::{Hub, Waiting},
+    settings::{Settings, StartError},
+};
+
+/// The bounds of the time to wait for the owners of elastic limits. Then this gate decides by its share.
+const MIN_ELASTIC_PATIENCE: Duration = Duration::from_millis(250);
+const MAX_ELASTIC_PATIENCE: Duration = Duration::from_secs(1);
+/// The time that an owner gets beyond the round trips.
+const OWNER_TIME: Duration = Duration::from_millis(100);
+
+/// Maximum time that an operator's question waits for owners.
+const OPERATOR_PATIENCE: Duration = Duration::from_secs(1);
+/// The shortest window whose loss in a restart deserves a warning.
+const MIN_LASTING_WINDOW: Duration = Duration::from_secs(3_600);
+
+/// The rule for a request with several charges, of which some are over their limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    /// All charges count.
+    CountAll,
+    /// Only the charges that are over their limit count, and none if one is [`Verdict::OverCached`].
+    StopWhenOver,
+}
+
+/// A server's handle to the counters. Clones share them; the last one closes all links.
+#[derive(Clone)]
+pub struct Counting(Arc<Shared>);
+
+struct Shared {
+    membership: Membership,
+    timeout: Duration,
+    /// The runtime of the background tasks, which outlives those of clients.
+    runtime: Handle,
+    has_published_levels: AtomicBool,
+    /// True if the counters are only in memory, and the log has not said so yet.
+    owes_warning: AtomicBool,
+}
+
+impl Counting {
+    /// Starts the counters, and links this server to those that are reachable. They hand over its
+    /// partitions in the background.
+    ///
+    /// # Errors
+    ///
+    /// [`StartError`] names the setting that cannot be used.
+    pub async fn start(settings: Settings) -> Result<Self, StartError> {
+        Ok(Self(Arc::new(Shared {
+            membership: Membership::start(&settings).await?,
+            timeout: settings.timeout,
+            runtime: Handle::current(),
+            has_published_levels: AtomicBool::new(false),
+            owes_warning: AtomicBool::new(settings.fleet.is_none() && settings.directory.is_none()),
+        })))
+    }
+
+    /// Returns the key of a counter. Keys of one `limit_name` share a bound of keys.
+    pub fn key<'a>(&self, limit_name: &str, values: impl IntoIterator<Item = &'a str>) -> Key {
+        self.0.membership.seed.load().key(limit_name, values)
+    }
+
+    /// Returns a hash that may be shown in place of a value. It is the same on all servers.
+    pub fn fingerprint(&self, value: &[u8]) -> u64 {
+        self.0.membership.seed.load().fingerprint(value)
+    }
+
+    /// Returns this server's room for further keys of a charge's limit.
+    pub fn room(&self, charge: &Charge) -> Room {
+        self.hub().room(charge)
+    }
+
+    /// Returns true if half of that room is used.
+    pub fn is_half_used(&self, charge: &Charge) -> bool {
+        self.hub().is_half_used(charge)
+    }
+
+    /// Counts the charges of one request, within [`Settings::timeout`]. Returns an outcome for each, in
+    /// the same order.
+    pub async fn charge(&self, charges: &[Charge], mode: Mode) -> PerLimit<Outcome> {
+        if mode == Mode::StopWhenOver && charges.len() > 1 {
+            // Boxed, so that the common future stays small.
+            Box::pin(self.charge_unless_over(charges)).await
+        } else {
+            self.charge_all(charges, self.0.timeout).await
+        }
+    }
+
+    /// Gives back the hits that a charge with this outcome has counted. It does not wait for the owner.
+    pub fn refund(&self, charge: Charge, outcome: Outcome) {
+        self.hub().refund(charge, outcome.receipt);
+    }
+
+    /// Warns once if the `longest` window of any limit is worth keeping, but this server has no state directory.
+    pub fn warn_if_volatile(&self, longest: Duration) {
+        if longest >= MIN_LASTING_WINDOW && self.0.owes_warning.swap(false, Ordering::Relaxed) {
+            warn!(
+                "a limit has a window of an hour or more, and its counters start at 0 when all servers restart; \
+                 set WEIR_STATE_DIR to keep them on disk"
+            );
+        }
+    }
+
+    /// Returns the counts of keys, and changes nothing.
+    pub async fn read(&self, charges: &[Charge]) -> PerLimit<Outcome> {
+        let reads: Vec<_> = charges
+            .iter()
+            .map(|charge| charge.with_hits(0).without_headroom())
+            .collect();
+        self.charge_all(&reads, OPERATOR_PATIENCE).await
+    }
+
+    /// Gives a key its whole limit again. Returns false if its owner has not confirmed that.
+    pub async fn reset(&self, charge: Charge) -> bool {
+        let outcomes = self
+            .charge_all(&[charge.with_hits(-i64::MAX)], OPERATOR_PATIENCE)
+            .await;
+        outcomes.iter().all(|outcome| outcome.has_owner())
+    }
+
+    /// Sends the levels of this gate's throttles to the other gates. Call it with each tick.
+    pub fn publish_levels(&self, levels: Vec<Level>) {
+        let has_levels = !levels.is_empty();
+        if self
+            .0
+            .has_published_levels
+            .swap(has_levels, Ordering::Relaxed)
+            || has_levels
+        {
+            self.hub().publish_levels(&levels);
+        }
+    }
+
+    /// Returns the levels of the last second, one for each other gate and service.
+    #[must_use]
+    pub fn levels(&self) -> Vec<Level> {
+        self.hub().levels()
+    }
+
+    /// Returns true from the time when this server first reached the owners. It stays true without a lease, since
+    /// all gates of a fleet may lose theirs at once.
+    #[must_use]
+    pub fn is_ready(&self) -> bool {
+        *self.0.membership.is_ready.borrow()
+    }
+
+    /// Returns once the host has left the fleet to which these counters belong.
+    pub async fn departure(&self) {
+        self.0.membership.departure.notified().await;
+    }
+
+    /// Returns the reason why this gate of a fleet serves worse than the others, if there is one.
+    #[must_use]
+    pub fn handicap(&self) -> Option<&'static str> {
+        if self.0.membership.is_removed.load(Ordering::Relaxed) {
+            return Some("its host was removed from the fleet");
+        }
+        let handicap = self.hub().with_engine(|engine, now| engine.handicap(now));
+        handicap.map(|handicap| match handicap {
+            Handicap::CutOff => {
+                "it is cut off from other gates; check the port of `[peers] listen`"
+            }
+            Handicap::Lossy => "its host loses packets, or lacks processor time",
+            Handicap::WithoutLease => {
+                "it has no lease although other gates have one; check its node"
+            }
+        })
+    }
+
+    /// Returns the number of partitions whose owner this gate of a fleet cannot reach now.
+    #[must_use]
+    pub fn unreached_partitions(&self) -> usize {
+        self.hub()
+            .with_engine(|engine, _| unreached_owners(engine, self.hub().me()))
+    }
+
+    /// Returns the present values of all metrics.
+    #[must_use]
+    pub fn metrics(&self) -> Vec<Metric> {
+        let statistics = self.hub().statistics();
+        let mut all = metrics::of(statistics);
+        if self.0.membership.file.is_some() {
+            all.extend(metrics::of_fleet(self.hub()));
+        } else {
+            all.extend(metrics::of_copies(statistics));
+            let keeper = self.0.membership.keeper.as_ref();
+            all.extend(keeper.map(|keeper| metrics::state_writable(!keeper.is_failing())));
+        }
+        all
+    }
+
+    /// Leaves new links to another process that shares the listener.
+    pub fn stop_accepting(&self) {
+        self.0.membership.stop_accepting();
+    }
+
+    /// Hands all counters to the other servers, or else writes them to the disk. Later charges go to the others.
+    pub async fn shutdown(&self) {
+        self.0.membership.leave().await;
+    }
+
+    /// Returns the time for which a request waits for the owners of elastic limits. It grows with the round trip to
+    /// the farthest server: a request may be passed on once.
+    pub fn elastic_patience(&self) -> Duration {
+        (2 * self.hub().longest_round_trip() + OWNER_TIME)
+            .clamp(MIN_ELASTIC_PATIENCE, MAX_ELASTIC_PATIENCE)
+    }
+
+    pub(crate) fn hub(&self) -> &Hub {
+        &self.0.membership.hub
+    }
+
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.0.runtime.spawn(task);
+    }
+
+    /// Asks all owners at once.
+    pub async fn charge_all(&self, charges: &[Charge], patience: Duration) -> PerLimit<Outcome> {
+        let (mut outcomes, mut waiting) = self.hub().charge(charges);
+        if !waiting.is_empty() {
+            // Boxed, so that the futures of all callers stay small.
+            Box::pin(self.await_owners(charges, &mut waiting, &mut outcomes, patience)).await;
+        }
+        outcomes
+    }
+
+    /// Inserts the outcomes of waiting charges. After half of the time it asks the backups of owners that are late.
+    /// A strict charge waits twice as long for a planned hand-over, which a busy host makes slowly.
+    async fn await_owners(
+        &self,
+        charges: &[Charge],
+        mut rest: &mut [Waiting],
+        outcomes: &mut PerLimit<Outcome>,
+        patience: Duration,
+    ) {
+        let hub = self.hub();
+        let mut deadline = Instant::now() + patience / 2;
+        let mut is_late = false;
+        let mut is_extended = false;
+        while let Some(Waiting {
+            index,
+            ticket,
+            outcome,
+        }) = rest.first_mut()
+        {
+            let index = *index;
+            let decided = match timeout_at(deadline, &mut *outcome).await {
+                Ok(decided) => decided.ok(),
+                Err(_) if is_late && !is_extended && is_handed_over(hub, &charges[index]) => {
+                    is_extended = true;
+                    deadline = Instant::now() + patience;
+                    continue;
+                }
+                Err(_) if is_late => hub.give_up(*ticket).or_else(|| outcome.try_recv().ok()),
+                Err(_) => {
+                    hub.consult_backups(rest);
+                    is_late = true;
+                    deadline = Instant::now() + patience / 2;
+                    continue;
+                }
+            };
+            rest = &mut rest[1..];
+            // The hub passes on an outcome for every ticket that was not given up.
+            let refusal = || Outcome::refusal(Verdict::Over, charges[index], Duration::ZERO);
+            outcomes.insert(index, decided.unwrap_or_else(refusal));
+        }
+    }
+
+    /// Reads all counters, then charges those that [`Mode::StopWhenOver`] selects.
+    async fn charge_unless_over(&self, charges: &[Charge]) -> PerLimit<Outcome> {
+        let begun = Instant::now();
+        let reads: Vec<_> = charges.iter().map(|charge| charge.with_hits(0)).collect();
+        let mut outcomes = self.charge_all(&reads, self.0.timeout / 2).await;
+        let is_over = |index: usize| charges[index].exceeds(outcomes[index].after);
+        let indices = || 0..charges.len();
+        // A shadow limit refuses nothing, so it must not keep a real one from counting.
+        let are_all_shadows = charges.iter().all(|charge| charge.is_shadow);
+        let deciding = || indices().filter(|&index| are_all_shadows || !charges[index].is_shadow);
+        let is_any_over = deciding().any(is_over);
+        let is_cached =
+            |index: usize| is_over(index) && outcomes[index].verdict == Verdict::OverCached;
+        let is_any_cached = deciding().any(is_cached);
+        let is_counted = |&index: &usize| {
+            charges[index].hits < 0 || !is_any_over || (is_over(index) && !is_any_cached)
+        };
+        let counted: Vec<_> = indices().filter(is_counted).collect();
+        let selected: Vec<_> = counted.iter().map(|&index| charges[index]).collect();
+        let patience = self.0.timeout.saturating_sub(begun.elapsed());
+        for (index, outcome) in counted
+            .into_iter()
+            .zip(self.charge_all(&selected, patience).await)
+        {
+            outcomes[index] = outcome;
+        }
+        outcomes
+    }
+}
+
+/// Returns true for a strict charge whose partition is being handed over.
+fn is_handed_over(hub: &Hub, charge: &Charge) -> bool {
+    charge.is_strict && hub.with_engine(|engine, _| engine.is_moving(charge.key.partition()))
+}

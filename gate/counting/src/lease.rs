@@ -1,0 +1,201 @@
+//! Sends the gate's reports to its node, and applies the leases that come back.
+
+use std::{
+    fs::File,
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
+
+use arc_swap::ArcSwap;
+use nix::{
+    fcntl::{FcntlArg, fcntl},
+    libc,
+};
+use tokio::{
+    net::lookup_host,
+    sync::{Notify, mpsc, watch},
+    time::{MissedTickBehavior, interval, sleep},
+};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Code, Status};
+use tracing::{info, warn};
+use uuid::Uuid;
+use weir_gate_core::TICK;
+use weir_model::{
+    NodeId,
+    health::ProcessHealth,
+    partition::{Gate, GateLease},
+};
+use weir_node_client::{RECONNECT_PAUSE, connect};
+use weir_proto::gate::{
+    locked_byte, locks_beside,
+    v1::{Introduction, leases_client::LeasesClient},
+};
+
+use crate::{
+    clock,
+    gap_log::GapLog,
+    peers::{hub::Hub, named::Named},
+    seed::Seed,
+    settings::FleetSettings,
+};
+
+/// Maximum number of reports that wait for the node. Further ones are dropped; the next one replaces them.
+const MAX_WAITING_REPORTS: usize = 2;
+
+/// The gate's end of the stream of leases.
+pub(crate) struct LeaseClient {
+    pub(crate) hub: Arc<Hub>,
+    pub(crate) settings: FleetSettings,
+    /// The host that the gate's certificate names.
+    pub(crate) certified: Option<NodeId>,
+    /// The address on which it listens for other gates.
+    pub(crate) listening: SocketAddr,
+    /// Receives the seed in the table.
+    pub(crate) seed: Arc<ArcSwap<Seed>>,
+    /// Receives the other gates to which this one needs links.
+    pub(crate) gates: watch::Sender<Named>,
+    /// The unreached gates among those that it has received last.
+    pub(crate) unreached: Vec<Gate>,
+    /// Receives true while the node says that the host was removed.
+    pub(crate) is_removed: Arc<AtomicBool>,
+    /// Is notified if the host has left the fleet of this gate's files.
+    pub(crate) departure: Arc<Notify>,
+    pub(crate) gap_log: GapLog,
+}
+
+impl LeaseClient {
+    /// Attaches to the node again and again. Each reason of a failure is logged once.
+    pub(crate) async fn run(mut self) {
+        let (mut logged, mut lock) = (String::new(), None);
+        loop {
+            let attached = self.attach(&mut lock, &mut logged).await;
+            self.hub.with_engine(|engine, _| engine.note_lost_node());
+            if let Err(status) = attached
+                && logged != status.message()
+            {
+                logged = status.message().to_owned();
+                let socket = self.settings.socket.display();
+                warn!(%socket, reason = logged, "no contact with the node; the lease runs out");
+            }
+            sleep(RECONNECT_PAUSE).await;
+        }
+    }
+
+    async fn attach(&mut self, lock: &mut Option<File>, logged: &mut String) -> Result<(), Status> {
+        let mut client = LeasesClient::new(connect(&self.settings.socket).await?);
+        let certified_host = self.certified.map(|host| host.0.into_bytes().to_vec());
+        let introduction = Introduction {
+            certified_host: certified_host.unwrap_or_default(),
+        };
+        let host = client.introduce(introduction).await;
+        let is_removed = matches!(&host, Err(status) if status.code() == Code::FailedPrecondition);
+        self.is_removed.store(is_removed, Relaxed);
+        let host = host?.into_inner();
+        if host.departure_ms > self.settings.departure_ms {
+            self.departure.notify_one();
+            return Err(Status::failed_precondition(
+                "it belongs to another fleet now",
+            ));
+        }
+        let node =
+            NodeId(Uuid::from_slice(&host.node).map_err(|error| Status::from_error(error.into()))?);
+        let address = self.address(&host.advertise).await?;
+        // The earlier lock stays until the new one is taken: a free lock tells the node that this process has ended.
+        match self.lock() {
+            Ok(file) => *lock = Some(file),
+            Err(error) => {
+                warn!(%error, "cannot lock the file beside the node's socket; a crash will cost a whole lease")
+            }
+        }
+        let (reports, outbound) = mpsc::channel(MAX_WAITING_REPORTS);
+        let mut leases = client
+            .attach(ReceiverStream::new(outbound))
+            .await?
+            .into_inner();
+        info!(%node, %address, "attached to the node");
+        logged.clear();
+        // Twice in a tick, so that each report of the node has a new one.
+        let mut ticks = interval(TICK / 2);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                lease = leases.message() => {
+                    let lease = lease?.ok_or_else(|| Status::unavailable("the node has ended the stream"))?;
+                    self.accept(&lease.try_into().map_err(|error| Status::from_error(Box::new(error)))?);
+                    continue;
+                }
+                _ = ticks.tick() => {}
+                () = self.hub.report.notified() => {}
+            }
+            if let Some(mut report) = self
+                .hub
+                .with_engine(|engine, now| engine.report(node, address, now))
+            {
+                report.health.process = ProcessHealth {
+                    has_blocked_log: weir_logs::is_blocked(),
+                    certificate_end_s: weir_tls::earliest_certificate_end(),
+                };
+                let _ = reports.try_send((&report).into());
+            }
+        }
+    }
+
+    fn accept(&mut self, lease: &GateLease) {
+        clock::set_median(lease.boot_unix_ms);
+        self.hub.with_engine(|engine, now| {
+            engine.accept_lease(lease, now);
+            let Some(table) = engine.table() else {
+                return;
+            };
+            if lease.changes.is_some() {
+                self.seed.store(Arc::new(Seed::of_fleet(table.seed)));
+                self.gap_log.note(table);
+            }
+            let unreached: Vec<_> = engine.unreached(now).collect();
+            if lease.changes.is_some() || unreached != self.unreached {
+                let gates = table.rows.iter().flat_map(|(_, row)| row.gates());
+                let gates = gates.chain(unreached.iter().copied());
+                let others = gates.filter(|gate| gate.id != self.hub.me());
+                self.gates
+                    .send_replace(others.map(|gate| (gate.id, gate)).collect());
+                self.unreached = unreached;
+            }
+        });
+    }
+
+    /// Returns the address at which other gates reach this one. Other nodes reach its node at `of_node`.
+    async fn address(&self, of_node: &str) -> Result<SocketAddr, Status> {
+        let name = match &self.settings.advertise {
+            Some(name) => name.clone(),
+            None if !self.listening.ip().is_unspecified() => return Ok(self.listening),
+            None => {
+                let (host, _) = of_node.rsplit_once(':').unwrap_or_default();
+                format!("{host}:{}", self.listening.port())
+            }
+        };
+        let mut found = lookup_host(&name).await.into_iter().flatten();
+        // A socket for IPv4 cannot be reached over IPv6.
+        let found = found.find(|address| address.is_ipv4() || self.listening.is_ipv6());
+        found.ok_or_else(|| {
+            Status::unavailable(format!("{name} has no address; set `[peers] advertise`"))
+        })
+    }
+
+    /// Locks this gate's byte. The kernel frees it when the process has ended.
+    fn lock(&self) -> std::io::Result<File> {
+        let file = File::open(locks_beside(&self.settings.socket))?;
+        let lock = libc::flock {
+            l_type: libc::F_RDLCK as _,
+            l_whence: libc::SEEK_SET as _,
+            l_start: locked_byte(self.hub.me()),
+            l_len: 1,
+            l_pid: 0,
+        };
+        fcntl(&file, FcntlArg::F_OFD_SETLK(&lock))?;
+        Ok(file)
+    }
+}

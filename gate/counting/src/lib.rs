@@ -1,0 +1,33 @@
+//! Counters that all servers share.
+#![forbid(unsafe_code)]
+
+mod admission;
+mod clock;
+mod disk;
+mod full_log;
+mod gap_log;
+mod handle;
+mod lease;
+mod membership;
+mod metrics;
+mod minimum;
+mod peers;
+mod records;
+mod seed;
+mod settings;
+
+pub use weir_gate_core::{Charge, Key, Limit, Outcome, Verdict};
+pub use weir_proto::gate::v1::Level;
+
+pub use self::{
+    admission::Reservation,
+    handle::{Counting, Mode},
+    metrics::Metric,
+    settings::{
+        DEFAULT_MAX_KEYS, DEFAULT_TIMEOUT, FleetSettings, PeerTlsFiles, Settings, StartError,
+    },
+};
+pub use self::{disk::store::PREFIX as COUNTERS_PREFIX, metrics::write_metrics};
+
+/// A list with an entry for each limit of a request. With one limit it needs no allocation.
+pub type PerLimit<T> = smallvec::SmallVec<[T; 1]>;

@@ -1,0 +1,352 @@
+//! A server's start among the others, and its leave: alone, with a list of peers, or in a fleet.
+
+use std::{
+    hash::{BuildHasher as _, RandomState},
+    net::{Ipv6Addr, SocketAddr},
+    path::PathBuf,
+    sync::{Arc, atomic::AtomicBool, mpsc},
+    thread,
+    time::Duration,
+};
+
+use arc_swap::ArcSwap;
+use tokio::{
+    net::TcpListener,
+    sync::{Notify, watch},
+    task::{AbortHandle, JoinSet},
+    time::{MissedTickBehavior, interval, sleep, timeout},
+};
+use tracing::warn;
+use weir_gate_core::{Engine, GateId, Phase, TICK};
+use weir_model::partition::StoreId;
+use weir_tls::{Credentials, Security, TlsFiles};
+
+use crate::{
+    clock,
+    disk::{keeper::Keeper, orphans, store::Store, writer},
+    full_log,
+    gap_log::GapLog,
+    lease::LeaseClient,
+    peers::{
+        addresses::Names,
+        hub::{Hub, now},
+        link::{Greeting, Links, gate_id},
+        listed, local, named,
+    },
+    seed::Seed,
+    settings::{FleetSettings, Settings, StartError},
+};
+
+/// The port on which gates of a fleet listen for each other by default.
+const DEFAULT_PORT: u16 = 7947;
+/// Maximum time in which a stopping server hands over no partition. Counters that are left then are lost.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time in which a stopping server still passes on requests that were on their way to it.
+const LINGER: Duration = TICK;
+/// Maximum time for the requests that have arrived meanwhile, such as those of other stopping servers for copies.
+const LAST_REQUESTS_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum time that a stopping gate waits for its last write.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum time that a gate with a lease waits for links to all owners, before it counts as ready.
+const LINK_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum time that a starting server waits until the counters from all disks have reached their owners.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The engine with its background tasks. They end when it is dropped.
+pub(crate) struct Membership {
+    pub(crate) hub: Arc<Hub>,
+    pub(crate) seed: Arc<ArcSwap<Seed>>,
+    /// True from the time when the server first reached the owners.
+    pub(crate) is_ready: watch::Receiver<bool>,
+    /// True while the node says that the host was removed from the fleet.
+    pub(crate) is_removed: Arc<AtomicBool>,
+    /// Is notified if the host has left the fleet of this gate's files.
+    pub(crate) departure: Arc<Notify>,
+    /// The file of counters, in a fleet.
+    pub(crate) file: Option<PathBuf>,
+    /// The thread that writes the counters of a server without a fleet.
+    pub(crate) keeper: Option<Keeper>,
+    accepting: Option<AbortHandle>,
+    _tasks: JoinSet<()>,
+}
+
+impl Membership {
+    pub(crate) async fn start(settings: &Settings) -> Result<Self, StartError> {
+        match &settings.fleet {
+            Some(fleet) => Self::in_fleet(settings, fleet).await,
+            None => Self::with_peers(settings).await,
+        }
+    }
+
+    async fn with_peers(settings: &Settings) -> Result<Self, StartError> {
+        let seed = Seed::new(settings.secret.as_deref());
+        let greeting = Greeting {
+            number: random(),
+            seed_check: seed.check(),
+            is_in_fleet: false,
+        };
+        let me = gate_id(greeting.number, None);
+        let hub = Arc::new(Hub::new(me, Engine::new(me, settings.max_keys), None));
+        let (mut tasks, mut accepting) = (JoinSet::new(), None);
+        tasks.spawn(tick(hub.clone()));
+        tasks.spawn(full_log::run(hub.clone(), settings.max_keys));
+        let directory = settings.directory.as_deref();
+        let keeper = directory.map(|directory| Keeper::start(directory, StoreId(me.0), &hub));
+        let links = Links::new(hub.clone(), greeting, settings.timeout);
+        if !settings.peers.is_empty() {
+            let names = Names::parse(&settings.peers)?;
+            let (shared, security) = (shared_listener(settings)?, security(settings)?);
+            let is_restarting = hub.statistics().keys_copied > 0;
+            let joining = listed::join(
+                settings,
+                names,
+                shared,
+                (links, security),
+                is_restarting,
+                &mut tasks,
+            );
+            accepting = Some(joining.await?);
+        } else if let Some(directory) = directory {
+            // A gate alone is exact, and a block in its file would stay spent.
+            hub.with_engine(|engine, _| engine.always_ask_owner());
+            if let Err(error) = local::join(directory, links, &mut tasks).await {
+                let directory = directory.display();
+                warn!(%directory, %error, "cannot create the socket for other processes with this directory; a gate's reload can lose counts");
+            }
+        }
+        hub.with_engine(|engine, now| engine.enter(Phase::Active, now));
+        hub.wait_until(SETTLE_TIMEOUT, |engine, _| engine.is_settled())
+            .await;
+        Ok(Self {
+            hub,
+            seed: Arc::new(ArcSwap::from_pointee(seed)),
+            is_ready: watch::channel(true).1,
+            is_removed: Arc::default(),
+            departure: Arc::default(),
+            file: None,
+            keeper,
+            accepting,
+            _tasks: tasks,
+        })
+    }
+
+    /// Returns at once. The gate enforces whole limits by itself until its first table arrives.
+    async fn in_fleet(settings: &Settings, fleet: &FleetSettings) -> Result<Self, StartError> {
+        let security = security(settings)?;
+        let certified = match &security {
+            Security::Tls(credentials) => credentials.identity().gate,
+            Security::Plain => None,
+        };
+        let address = settings
+            .listen
+            .unwrap_or((Ipv6Addr::UNSPECIFIED, DEFAULT_PORT).into());
+        let failed = |source| StartError::Listen { address, source };
+        let listener = match shared_listener(settings)? {
+            Some(listener) => listener,
+            None => TcpListener::bind(address).await.map_err(failed)?,
+        };
+        // The table has the real seed, so this check only keeps servers without a fleet out.
+        let seed = Seed::of_fleet([0; 2]);
+        let greeting = Greeting {
+            number: random(),
+            seed_check: seed.check(),
+            is_in_fleet: true,
+        };
+        let me = gate_id(greeting.number, certified);
+        // A wrong clock would end the windows in the file.
+        clock::ask_node(&fleet.socket).await;
+        let (mut store, saved) = Store::open(&fleet.state_dir, StoreId(random()), now().unix);
+        let mut engine = Engine::in_fleet(me, settings.max_keys, store.id, saved, now());
+        engine.set_saved_table(store.table().cloned());
+        // The first report has to be right about the disk.
+        let has_disk = store.write(&[], now().unix).is_ok();
+        engine.set_has_disk(has_disk, now());
+        let (writes, requested) = mpsc::channel();
+        let hub = Arc::new(Hub::new(me, engine, Some(writes)));
+        let (own, file, weak) = (store.id, Some(store.path()), Arc::downgrade(&hub));
+        let gap_log = GapLog::new(store.damaged.clone(), store.table().map(|table| table.seed));
+        thread::spawn(move || writer::run(store, has_disk, &requested, &weak));
+
+        let seed = Arc::new(ArcSwap::from_pointee(seed));
+        let (gates, named_gates) = watch::channel(named::Named::new());
+        let (is_removed, departure) = (Arc::<AtomicBool>::default(), Arc::<Notify>::default());
+        let client = LeaseClient {
+            hub: hub.clone(),
+            settings: fleet.clone(),
+            certified,
+            listening: listener.local_addr().map_err(failed)?,
+            seed: seed.clone(),
+            gates,
+            unreached: Vec::new(),
+            is_removed: is_removed.clone(),
+            departure: departure.clone(),
+            gap_log,
+        };
+        let links = Links::new(hub.clone(), greeting, settings.timeout);
+        let (ready, is_ready) = watch::channel(false);
+        let mut tasks = JoinSet::new();
+        tasks.spawn(tick(hub.clone()));
+        tasks.spawn(full_log::run(hub.clone(), settings.max_keys));
+        tasks.spawn(client.run());
+        tasks.spawn(orphans::follow(fleet.state_dir.clone(), own, hub.clone()));
+        tasks.spawn(named::run(
+            links.clone(),
+            security.clone(),
+            fleet.socket.clone(),
+            named_gates,
+        ));
+        let starting = hub.clone();
+        let accepting = Some(tasks.spawn(async move {
+            // An earlier process may share the listener. Until this one accepts, its address leads there.
+            reach_owners(&starting).await;
+            ready.send_replace(true);
+            links.serve(listener, security).await;
+        }));
+        Ok(Self {
+            hub,
+            seed,
+            is_ready,
+            is_removed,
+            departure,
+            file,
+            keeper: None,
+            accepting,
+            _tasks: tasks,
+        })
+    }
+
+    /// Accepts no further links. Those that exist stay.
+    pub(crate) fn stop_accepting(&self) {
+        self.accepting.iter().for_each(AbortHandle::abort);
+    }
+
+    /// Hands all partitions over. The server still asks the other owners afterwards.
+    pub(crate) async fn leave(&self) {
+        let hub = &self.hub;
+        // The table of a fleet names this gate as an owner until the end, so new gates need a link to it.
+        if self.file.is_none() {
+            self.stop_accepting();
+        }
+        hub.with_engine(|engine, now| engine.enter(Phase::Leaving, now));
+        if !hand_over(hub).await {
+            warn!("the other servers did not take all counters in time");
+        } else if hub.statistics().peers > 0 {
+            sleep(LINGER).await;
+            hub.wait_until(LAST_REQUESTS_TIMEOUT, Engine::has_left)
+                .await;
+        }
+        if let Some(keeper) = &self.keeper
+            && timeout(LEAVE_TIMEOUT, keeper.finish()).await.is_err()
+        {
+            warn!("the disk did not take the last counters in time");
+        }
+        hub.with_engine(Engine::retire);
+        let is_written = |engine: &Engine, _| engine.is_stored() || !engine.has_disk();
+        hub.wait_until(WRITE_TIMEOUT, is_written).await;
+        if let Some(file) = &self.file
+            && !hub.with_engine(|engine, _| engine.is_store_needed())
+        {
+            let _ = orphans::delete_if_replaced(file);
+        }
+    }
+}
+
+impl Drop for Membership {
+    fn drop(&mut self) {
+        self.hub.close();
+    }
+}
+
+/// Waits until a leaving server has left, for as long as its partitions move. Returns false if they stop moving.
+async fn hand_over(hub: &Hub) -> bool {
+    let mut roles = hub.with_engine(|engine, now| engine.roles(now));
+    while !hub.wait_until(LEAVE_TIMEOUT, Engine::has_left).await {
+        let before =
+            std::mem::replace(&mut roles, hub.with_engine(|engine, now| engine.roles(now)));
+        if roles >= before {
+            return false;
+        }
+    }
+    true
+}
+
+/// Waits for the first lease, and then for links to all owners.
+async fn reach_owners(hub: &Hub) {
+    while !hub.with_engine(|engine, now| engine.has_lease(now)) {
+        sleep(TICK / 4).await;
+    }
+    hub.wait_until(LINK_TIMEOUT, |engine, _| {
+        unreached_owners(engine, hub.me()) == 0
+    })
+    .await;
+}
+
+/// Returns the number of partitions whose owner has no link to this gate.
+pub(crate) fn unreached_owners(engine: &Engine, me: GateId) -> usize {
+    let rows = engine.table().into_iter().flat_map(|table| &table.rows);
+    rows.filter(|(_, row)| row.owner.id != me && !engine.has_rows_of(row.owner.id))
+        .count()
+}
+
+fn shared_listener(settings: &Settings) -> Result<Option<TcpListener>, StartError> {
+    let Some(shared) = &settings.listener else {
+        return Ok(None);
+    };
+    let listener = shared
+        .set_nonblocking(true)
+        .and_then(|()| TcpListener::from_std(shared.try_clone()?));
+    listener.map(Some).map_err(|source| {
+        let address = shared
+            .local_addr()
+            .unwrap_or(SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)));
+        StartError::Listen { address, source }
+    })
+}
+
+fn security(settings: &Settings) -> Result<Security, StartError> {
+    let is_in_fleet = settings.fleet.is_some();
+    let Some(files) = settings.tls.clone() else {
+        let remedy = match settings.listener {
+            Some(_) => "[peers.tls]",
+            None => "WEIR_PEERS_TLS_CACERT, WEIR_PEERS_TLS_CERT and WEIR_PEERS_TLS_KEY",
+        };
+        warn!(
+            "the servers talk in plain text, and whoever reaches their port can change counters; set {remedy}"
+        );
+        return Ok(Security::Plain);
+    };
+    let load = if is_in_fleet {
+        Credentials::load
+    } else {
+        Credentials::load_unnamed
+    };
+    let credentials = load(TlsFiles {
+        ca: Some(files.ca),
+        certificate: files.certificate.clone(),
+        key: files.key,
+    })?;
+    if is_in_fleet && credentials.identity().gate.is_none() {
+        return Err(StartError::NotAGate(files.certificate));
+    }
+    if let Err(reason) = credentials.check_own() {
+        warn!(
+            reason,
+            "the other servers will refuse this server's certificate"
+        );
+    }
+    Ok(Security::Tls(credentials.announced_as("peers")))
+}
+
+async fn tick(hub: Arc<Hub>) {
+    let mut ticks = interval(TICK);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        ticks.tick().await;
+        hub.with_engine(Engine::tick);
+    }
+}
+
+fn random() -> u64 {
+    // The standard library seeds this state from the system's random numbers.
+    RandomState::new().hash_one(())
+}

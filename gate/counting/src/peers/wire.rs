@@ -1,0 +1,393 @@
+//! Conversions between the engine's messages and frames.
+
+use std::{
+    num::{NonZeroU32, NonZeroU64},
+    time::Duration,
+};
+
+use weir_gate_core::{
+    Answer, Ask, Backup, Block, Charge, GateId, Key, Limit, Message, Outcome, Partition, Phase,
+    Receipt, Recovered, Replication, Row, Slot, Verdict,
+};
+use weir_model::partition::StoreId;
+use weir_proto::{
+    WireError,
+    gate::v1::{self, Frame, backup, frame::Kind, replication::Content},
+    partitions::{decode_partition, decode_version, encode_version},
+};
+
+use crate::records::{decode_counter, decode_records, encode_counter, encode_records, required};
+
+pub(super) fn encode(message: Message) -> Frame {
+    let kind = match message {
+        Message::Status {
+            phase,
+            rows,
+            has_lease,
+        } => Kind::Status(v1::Status {
+            has_lease,
+            phase: match phase {
+                Phase::Joining => v1::Phase::Joining,
+                Phase::Active => v1::Phase::Active,
+                Phase::Leaving => v1::Phase::Leaving,
+            }
+            .into(),
+            rows: rows.into_iter().map(encode_row).collect(),
+            ..v1::Status::default()
+        }),
+        Message::Ask { id, ask } => Kind::Ask(v1::Ask {
+            id,
+            charge: Some(encode_charge(ask.charge)),
+            is_admitted: ask.is_admitted,
+            reads_copy: ask.reads_copy,
+            wanted: ask.wanted,
+            slot: ask.slot,
+            hops: ask.hops.into(),
+        }),
+        Message::Answer { id, answer } => Kind::Answer(v1::Answer {
+            id,
+            ..answer.map(encode_answer).unwrap_or_default()
+        }),
+        Message::Refund {
+            charge,
+            block,
+            hops,
+        } => Kind::Refund(v1::Refund {
+            hops: hops.into(),
+            charge: Some(encode_charge(charge)),
+            block: Some(encode_block(block)),
+        }),
+        Message::Counters {
+            counters,
+            hand_over,
+        } => Kind::Counters(v1::Counters {
+            counters: counters.into_iter().map(encode_counter).collect(),
+            hand_over: hand_over.map(encode_row),
+        }),
+        Message::Slots { slots, hops } => Kind::Slots(v1::Slots {
+            slots: slots.into_iter().map(encode_slot).collect(),
+            hops: hops.into(),
+        }),
+        Message::Replication {
+            partition,
+            since,
+            content,
+        } => Kind::Replication(v1::Replication {
+            partition: partition.0.into(),
+            since: encode_version(since),
+            content: Some(encode_replication(content)),
+        }),
+        Message::Backup(content) => Kind::Backup(v1::Backup {
+            content: Some(encode_backup(content)),
+        }),
+        Message::Recovered(part) => Kind::Recovered(v1::Recovered {
+            partition: part.partition.0.into(),
+            store: part.store.0,
+            number: part.number,
+            is_last: part.is_last,
+            records: encode_records(&part.records),
+        }),
+    };
+    Frame { kind: Some(kind) }
+}
+
+/// Returns the message in a frame; `None` for a kind of a later release.
+pub(super) fn decode(frame: Frame) -> Result<Option<Message>, WireError> {
+    Ok(Some(match frame.kind {
+        None | Some(Kind::Hello(_) | Kind::Levels(_) | Kind::Members(_)) => return Ok(None),
+        Some(Kind::Status(status)) => Message::Status {
+            has_lease: status.has_lease,
+            phase: match status.phase() {
+                v1::Phase::Unspecified | v1::Phase::Joining => Phase::Joining,
+                v1::Phase::Active => Phase::Active,
+                v1::Phase::Leaving => Phase::Leaving,
+            },
+            rows: status
+                .rows
+                .into_iter()
+                .map(decode_row)
+                .collect::<Result<_, _>>()?,
+        },
+        Some(Kind::Ask(ask)) => Message::Ask {
+            id: ask.id,
+            ask: Ask {
+                charge: decode_charge(ask.charge)?,
+                is_admitted: ask.is_admitted,
+                reads_copy: ask.reads_copy,
+                wanted: ask.wanted,
+                slot: ask.slot,
+                hops: byte(ask.hops, "Ask.hops")?,
+            },
+        },
+        Some(Kind::Answer(answer)) => Message::Answer {
+            id: answer.id,
+            answer: decode_answer(answer),
+        },
+        Some(Kind::Refund(refund)) => Message::Refund {
+            charge: decode_charge(refund.charge)?,
+            block: decode_block(required(refund.block, "Refund.block")?),
+            hops: byte(refund.hops, "Refund.hops")?,
+        },
+        Some(Kind::Counters(list)) => Message::Counters {
+            counters: list
+                .counters
+                .into_iter()
+                .map(decode_counter)
+                .collect::<Result<_, _>>()?,
+            hand_over: list.hand_over.map(decode_row).transpose()?,
+        },
+        Some(Kind::Slots(list)) => Message::Slots {
+            slots: list.slots.into_iter().map(decode_slot).collect(),
+            hops: byte(list.hops, "Slots.hops")?,
+        },
+        Some(Kind::Replication(message)) => {
+            let Some(content) = message.content else {
+                return Ok(None);
+            };
+            Message::Replication {
+                partition: decode_partition(message.partition)?,
+                since: decode_version(message.since),
+                content: decode_replication(content)?,
+            }
+        }
+        Some(Kind::Backup(message)) => return message.content.map(decode_backup).transpose(),
+        Some(Kind::Recovered(part)) => Message::Recovered(Recovered {
+            partition: decode_partition(part.partition)?,
+            store: StoreId(part.store),
+            number: part.number,
+            is_last: part.is_last,
+            records: decode_records(part.records)?,
+        }),
+    }))
+}
+
+fn encode_backup(content: Backup) -> backup::Content {
+    let copy = |records: &[_]| v1::Copy {
+        sequence: 0,
+        records: encode_records(records),
+    };
+    match content {
+        Backup::Copy(records) => backup::Content::Copy(copy(&records)),
+        Backup::Raise(records) => backup::Content::Raise(copy(&records)),
+        Backup::Assign(partitions) => {
+            backup::Content::Assign(partitions.iter().map(|one| one.0).collect())
+        }
+        Backup::Flush(number) => backup::Content::Flush(number),
+        Backup::Flushed(number) => backup::Content::Flushed(number),
+        Backup::Fetch(partition) => backup::Content::Fetch(partition.0.into()),
+        Backup::Fetched => backup::Content::Fetched(true),
+    }
+}
+
+fn decode_backup(content: backup::Content) -> Result<Message, WireError> {
+    Ok(Message::Backup(match content {
+        backup::Content::Copy(copy) => Backup::Copy(decode_records(copy.records)?),
+        backup::Content::Raise(copy) => Backup::Raise(decode_records(copy.records)?),
+        backup::Content::Assign(bytes) => {
+            Backup::Assign(bytes.into_iter().map(Partition).collect())
+        }
+        backup::Content::Flush(number) => Backup::Flush(number),
+        backup::Content::Flushed(number) => Backup::Flushed(number),
+        backup::Content::Fetch(partition) => Backup::Fetch(decode_partition(partition)?),
+        backup::Content::Fetched(_) => Backup::Fetched,
+    }))
+}
+
+fn encode_replication(content: Replication) -> Content {
+    let version = |version| encode_version(version).unwrap_or_default();
+    match content {
+        Replication::Subscribe => Content::Subscribe(true),
+        Replication::Copy { sequence, records } => {
+            let records = encode_records(&records);
+            Content::Copy(v1::Copy { sequence, records })
+        }
+        Replication::Confirm { received, stored } => {
+            Content::Confirm(v1::Confirm { received, stored })
+        }
+        Replication::Claim(row) => Content::Claim(version(row)),
+        Replication::HandOver(row) => Content::HandOver(version(row)),
+    }
+}
+
+fn decode_replication(content: Content) -> Result<Replication, WireError> {
+    Ok(match content {
+        Content::Subscribe(_) => Replication::Subscribe,
+        Content::Copy(v1::Copy { sequence, records }) => {
+            let records = decode_records(records)?;
+            Replication::Copy { sequence, records }
+        }
+        Content::Confirm(v1::Confirm { received, stored }) => {
+            Replication::Confirm { received, stored }
+        }
+        Content::Claim(row) => Replication::Claim(decode_version(Some(row))),
+        Content::HandOver(row) => Replication::HandOver(decode_version(Some(row))),
+    })
+}
+
+const fn encode_slot(slot: Slot) -> v1::Slot {
+    let (Key([key_high, key_low]), number) = (slot.key, slot.number);
+    v1::Slot {
+        key_high,
+        key_low,
+        number,
+    }
+}
+
+const fn decode_slot(slot: v1::Slot) -> Slot {
+    let (key, number) = (Key([slot.key_high, slot.key_low]), slot.number);
+    Slot { key, number }
+}
+
+fn encode_row((partition, row): (Partition, Row)) -> v1::Row {
+    v1::Row {
+        partition: partition.0.into(),
+        epoch: row.epoch,
+        moves: row.moves,
+        owner: row.owner.0,
+    }
+}
+
+fn decode_row(row: v1::Row) -> Result<(Partition, Row), WireError> {
+    let (epoch, moves, owner) = (row.epoch, row.moves, GateId(row.owner));
+    Ok((
+        Partition(byte(row.partition, "Row.partition")?),
+        Row {
+            epoch,
+            moves,
+            owner,
+        },
+    ))
+}
+
+fn encode_charge(charge: Charge) -> v1::Charge {
+    let (kind, seconds, capacity, tokens) = match charge.limit {
+        Limit::Window { seconds, quota } => (v1::Kind::ByTokens, seconds.get(), quota, 0),
+        Limit::Quota { seconds, quota } => (v1::Kind::Quota, seconds.get(), quota, 0),
+        Limit::Bucket {
+            seconds,
+            tokens,
+            burst,
+        } => (v1::Kind::ByTokens, seconds.get(), burst, tokens.get()),
+        Limit::Slots { slots } => (v1::Kind::Slots, 0, slots, 0),
+    };
+    let Key([key_high, key_low]) = charge.key;
+    v1::Charge {
+        key_high,
+        key_low,
+        seconds,
+        capacity,
+        tokens,
+        hits: charge.hits,
+        kind: kind.into(),
+        is_strict: charge.is_strict,
+        is_shadow: charge.is_shadow,
+        overdraft: charge.overdraft,
+        max_overdraft: charge.max_overdraft,
+        headroom: charge.headroom,
+        is_within_minimum: charge.is_within_minimum,
+    }
+}
+
+fn decode_charge(charge: Option<v1::Charge>) -> Result<Charge, WireError> {
+    let charge = required(charge, "charge")?;
+    let seconds = required(NonZeroU64::new(charge.seconds), "Charge.seconds");
+    let (quota, kind) = (charge.capacity, v1::Kind::try_from(charge.kind).ok());
+    Ok(Charge {
+        key: Key([charge.key_high, charge.key_low]),
+        limit: match (
+            required(kind, "Charge.kind")?,
+            NonZeroU32::new(charge.tokens),
+        ) {
+            (v1::Kind::Slots, _) => Limit::Slots { slots: quota },
+            (v1::Kind::Quota, _) => Limit::Quota {
+                seconds: seconds?,
+                quota,
+            },
+            (v1::Kind::ByTokens, None) => Limit::Window {
+                seconds: seconds?,
+                quota,
+            },
+            (v1::Kind::ByTokens, Some(tokens)) => Limit::Bucket {
+                seconds: seconds?,
+                tokens,
+                burst: quota,
+            },
+        },
+        hits: charge.hits,
+        is_strict: charge.is_strict,
+        is_shadow: charge.is_shadow,
+        overdraft: charge.overdraft,
+        max_overdraft: charge.max_overdraft,
+        headroom: charge.headroom,
+        is_within_minimum: charge.is_within_minimum,
+    })
+}
+
+fn encode_answer(Answer { outcome, block }: Answer) -> v1::Answer {
+    let verdict = match outcome.verdict {
+        Verdict::Within => v1::Verdict::Within,
+        Verdict::Over | Verdict::OverCached => v1::Verdict::Over,
+        Verdict::TooManyKeys => v1::Verdict::TooManyKeys,
+        Verdict::Unavailable => v1::Verdict::Unavailable,
+    };
+    v1::Answer {
+        id: 0,
+        verdict: verdict.into(),
+        before: outcome.before,
+        after: outcome.after,
+        reset_ns: u64::try_from(outcome.reset.as_nanos()).unwrap_or(u64::MAX),
+        block: block.map(encode_block),
+        epoch: outcome.receipt.epoch,
+        position: outcome.receipt.position,
+    }
+}
+
+fn decode_answer(answer: v1::Answer) -> Option<Answer> {
+    let outcome = Outcome {
+        verdict: match answer.verdict() {
+            v1::Verdict::Unspecified => return None,
+            v1::Verdict::Within => Verdict::Within,
+            v1::Verdict::Over => Verdict::Over,
+            v1::Verdict::TooManyKeys => Verdict::TooManyKeys,
+            v1::Verdict::Unavailable => Verdict::Unavailable,
+        },
+        before: answer.before,
+        after: answer.after,
+        reset: Duration::from_nanos(answer.reset_ns),
+        receipt: Receipt {
+            epoch: answer.epoch,
+            position: answer.position,
+        },
+    };
+    let block = answer.block.map(decode_block);
+    Some(Answer { outcome, block })
+}
+
+const fn encode_block(block: Block) -> v1::Block {
+    v1::Block {
+        tokens: block.tokens,
+        epoch: block.receipt.epoch,
+        window_end_s: block.receipt.position,
+    }
+}
+
+const fn decode_block(block: v1::Block) -> Block {
+    Block {
+        tokens: block.tokens,
+        receipt: Receipt {
+            epoch: block.epoch,
+            position: block.window_end_s,
+        },
+    }
+}
+
+fn byte(value: u32, field: &'static str) -> Result<u8, WireError> {
+    u8::try_from(value).map_err(|_| WireError::TooLarge {
+        field,
+        found: value.into(),
+        most: u8::MAX.into(),
+    })
+}
+
+#[cfg(test)]
+mod tests;

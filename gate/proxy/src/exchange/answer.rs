@@ -1,0 +1,252 @@
+//! The body of an answer. It holds the request's limits and its connection to the service.
+
+use std::{
+    cell::Cell,
+    pin::Pin,
+    rc::Rc,
+    task::{Context, Poll, ready},
+};
+
+use bytes::Bytes;
+use http_body::{Body, Frame, SizeHint};
+use hyper::upgrade::Upgraded;
+
+use super::{outcome::has_grpc_error, state::Exchange};
+use crate::{
+    body::{Inbound, Incomplete, ration::Ration},
+    cause::Cause,
+    grpc,
+    upstream::{pool::Lease, service::AttemptResult, upload::UploadError},
+    watch::Phase,
+};
+
+/// The content of an answer.
+pub(super) enum Content {
+    /// The gate's own bytes that are still to be sent.
+    Own(Bytes),
+    /// The unfinished body of a service.
+    Service(Inbound, Lease),
+    /// The error that follows the part of a body which has arrived.
+    CutOff(Cause, Incomplete),
+    /// The connection of a service that has agreed to a WebSocket.
+    Tunnel(Upgraded, Lease),
+}
+
+impl Default for Content {
+    fn default() -> Self {
+        Self::Own(Bytes::new())
+    }
+}
+
+/// A WebSocket. It counts as a request in flight until it ends.
+pub(crate) struct Tunnel {
+    pub(crate) upgraded: Upgraded,
+    _held: (Box<Exchange>, Lease),
+}
+
+/// The request whose body hyper has dropped. It lasts until its last bytes are sent.
+#[derive(Default)]
+pub(crate) struct EndingRequest(Cell<Option<Box<Exchange>>>);
+
+impl EndingRequest {
+    pub(crate) fn end(&self) {
+        self.0.take();
+    }
+
+    /// Ends it as a request whose client has left.
+    pub(crate) fn cut_off(&self) {
+        if let Some(exchange) = self.0.take() {
+            exchange.watch.set_cause(Cause::Cancelled);
+        }
+    }
+}
+
+pub(crate) struct Answer {
+    content: Content,
+    ration: Ration,
+    /// `None` after [`Self::take_tunnel`].
+    exchange: Option<Box<Exchange>>,
+    /// The place to which the drop moves the request, if that shall outlast the body.
+    pub(crate) ending: Option<Rc<EndingRequest>>,
+}
+
+impl Answer {
+    /// With `is_bodiless`, the method or the status rules out a body.
+    pub(super) fn new(content: Content, exchange: Box<Exchange>, is_bodiless: bool) -> Self {
+        let mut answer = Self {
+            content,
+            ration: Ration::default(),
+            exchange: Some(exchange),
+            ending: None,
+        };
+        // hyper does not poll an empty body.
+        if matches!(&answer.content, Content::Service(body, _) if is_bodiless || body.is_end_stream())
+        {
+            answer.complete();
+        }
+        answer
+    }
+
+    pub(crate) fn take_tunnel(&mut self) -> Option<Box<Tunnel>> {
+        if matches!(self.content, Content::Tunnel(..))
+            && let Content::Tunnel(upgraded, lease) = std::mem::take(&mut self.content)
+        {
+            let _held = (self.exchange.take()?, lease);
+            return Some(Box::new(Tunnel { upgraded, _held }));
+        }
+        None
+    }
+
+    /// Takes and counts the whole body, if it is in memory.
+    pub(crate) fn take_whole(&mut self) -> Option<Bytes> {
+        let exchange = self.exchange.as_mut()?;
+        let bytes = match &mut self.content {
+            Content::Own(bytes) => std::mem::take(bytes),
+            Content::Service(body, _) => body
+                .take_whole()
+                .inspect(|bytes| exchange.pass.read_answer(bytes))?,
+            Content::CutOff(..) | Content::Tunnel(..) => return None,
+        };
+        exchange.bytes = bytes.len() as u64;
+        self.complete();
+        Some(bytes)
+    }
+
+    /// Waits until the parts that the body has returned are sent.
+    pub(crate) fn poll_sent(&self, cx: &Context<'_>) -> Poll<()> {
+        self.ration.poll_sent(cx)
+    }
+
+    fn complete(&mut self) {
+        if let (Content::Service(_, lease), Some(exchange)) =
+            (std::mem::take(&mut self.content), &mut self.exchange)
+        {
+            exchange.note_request_bytes();
+            exchange.pass.end_answer();
+            exchange.client.worker.pools.release(lease);
+            exchange.slot = None;
+        }
+    }
+}
+
+impl Drop for Answer {
+    fn drop(&mut self) {
+        match (&self.content, &self.exchange) {
+            // hyper stops at the declared length, which may precede the end of a stream.
+            (Content::Service(body, _), _) if body.size_hint().exact() == Some(0) => {
+                self.complete();
+            }
+            (Content::Service(..), Some(exchange)) => {
+                let cause = exchange.cause().unwrap_or(Cause::Cancelled);
+                exchange.watch.set_cause(cause);
+            }
+            (Content::CutOff(cause, _), Some(exchange)) => exchange.watch.set_cause(*cause),
+            _ => {}
+        }
+        if let Some(ending) = &self.ending {
+            ending.0.set(self.exchange.take());
+        }
+    }
+}
+
+/// Returns the cause of a broken response. The gate breaks it itself if the request's body fails.
+fn blame(error: Incomplete, exchange: &mut Exchange, lease: &mut Lease) -> Cause {
+    exchange.enrolment.count_late_error();
+    match exchange
+        .upload
+        .as_ref()
+        .and_then(|upload| upload.error.get())
+    {
+        Some(UploadError::TooLarge) => Cause::BodyTooLarge,
+        Some(UploadError::Malformed) => Cause::ProtocolError,
+        None => {
+            // Services also reset a stream when the client's deadline has passed.
+            if error.reset.is_none() {
+                lease.conclude(AttemptResult::Broken);
+            }
+            Cause::Broken
+        }
+    }
+}
+
+/// Counts a part of a service's body.
+fn count(frame: &Frame<Bytes>, exchange: &mut Exchange, lease: &mut Lease) {
+    if let Some(data) = frame.data_ref() {
+        exchange.bytes += data.len() as u64;
+        exchange.pass.read_answer(data);
+    } else if let Some(trailers) = frame
+        .trailers_ref()
+        .filter(|trailers| has_grpc_error(trailers))
+    {
+        exchange.enrolment.count_late_error();
+        exchange.count_grpc_error(exchange.status);
+        if grpc::blames_endpoint(trailers) {
+            lease.conclude(AttemptResult::ServerError);
+        }
+    }
+}
+
+impl Body for Answer {
+    type Data = Bytes;
+    type Error = Incomplete;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Incomplete>>> {
+        let this = self.get_mut();
+        let (body, lease, exchange) = match (&mut this.content, &mut this.exchange) {
+            (Content::Service(body, lease), Some(exchange)) => (body, lease, exchange),
+            (Content::CutOff(_, error), _) => return Poll::Ready(Some(Err(*error))),
+            (Content::Own(bytes), Some(exchange)) if !bytes.is_empty() => {
+                exchange.bytes = bytes.len() as u64;
+                return Poll::Ready(Some(Ok(Frame::data(std::mem::take(bytes)))));
+            }
+            _ => return Poll::Ready(None),
+        };
+        ready!(this.ration.poll_room(exchange.client.worker.budget(), cx));
+        if exchange.bytes > 0
+            && let Some(link) = lease.http1()
+        {
+            link.read_now();
+        }
+        let Poll::Ready(frame) = Pin::new(&mut *body).poll_frame(cx) else {
+            exchange.watch.enter(exchange.pause);
+            return Poll::Pending;
+        };
+        exchange.watch.enter(Phase::Downloading);
+        exchange.watch.note_progress();
+        let frame = match frame.transpose() {
+            Ok(frame) => frame.inspect(|frame| count(frame, exchange, lease)),
+            Err(error) => {
+                this.content = Content::CutOff(blame(error, exchange, lease), error);
+                // The error discards unsent bytes, so the connection gets a turn to send them.
+                cx.waker().wake_by_ref();
+                return Poll::Pending;
+            }
+        };
+        let is_last = !frame.as_ref().is_some_and(Frame::is_data) || body.is_end_stream();
+        let issue = |part| {
+            this.ration
+                .issue(part, is_last, exchange.client.worker.budget())
+        };
+        let frame = frame.map(|frame| frame.map_data(issue));
+        if is_last {
+            this.complete();
+        }
+        Poll::Ready(frame.map(Ok))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.size_hint().exact() == Some(0) && !matches!(self.content, Content::Service(..))
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        match &self.content {
+            Content::Own(bytes) => SizeHint::with_exact(bytes.len() as u64),
+            Content::Service(body, _) => body.size_hint(),
+            Content::CutOff(..) => SizeHint::default(),
+            Content::Tunnel(..) => SizeHint::with_exact(0),
+        }
+    }
+}

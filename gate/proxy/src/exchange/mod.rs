@@ -1,0 +1,24 @@
+//! One request, from its head to the end of its answer. `decision` has the order of the steps.
+
+pub(crate) mod answer;
+mod authorize;
+mod call;
+mod cors;
+pub(crate) mod decision;
+pub(crate) mod explain;
+mod forward;
+pub(crate) mod head;
+pub(crate) mod headers;
+pub(crate) mod hints;
+mod outcome;
+mod prompt;
+pub(crate) mod refusal;
+pub(crate) mod request;
+mod respond;
+mod slot;
+pub(crate) mod state;
+pub(crate) mod templates;
+mod timeouts;
+pub(crate) mod treatment;
+pub(crate) mod unparsed;
+mod upgrade;

@@ -1,0 +1,37 @@
+//! The proxy: it accepts HTTP, decides about each request, and forwards it to a service.
+//!
+//! `server` gives each connection to a `worker`, which has one core. `client` speaks with the client,
+//! `exchange` takes one request from its head to the end of its answer, and `upstream` speaks with
+//! services. Both sides receive and send through `body`. [`Gateway`] has the policy that all workers
+//! share.
+
+mod body;
+mod cause;
+mod client;
+mod exchange;
+mod gateway;
+mod grpc;
+pub mod policy;
+mod report;
+pub mod secrets;
+mod server;
+mod settings;
+mod simple;
+mod socket;
+mod task;
+pub mod throttle;
+mod trusted_headers;
+mod upstream;
+mod watch;
+mod worker;
+
+pub use self::client::proxy_protocol;
+pub use self::exchange::explain::{DescribedRequest, Explanation};
+pub use self::exchange::treatment::{ChangedNames, FixedHead, Treatment};
+pub use self::trusted_headers::TrustedHeaders;
+pub use self::{
+    gateway::Gateway,
+    report::snapshot::{EndpointSnapshot, RouteSnapshot, ServiceSnapshot, Snapshot},
+    server::serve,
+    settings::{Bounds, Listeners, Settings, StartError},
+};

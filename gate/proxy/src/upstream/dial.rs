@@ -1,0 +1,47 @@
+//! The transport to an endpoint: its socket, and TLS.
+
+use std::{error::Error, iter::once};
+
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncRead, AsyncWrite};
+use weir_model::requests::{Location, Scheme};
+
+use super::{target::Target, tls::Verifier, unix::AllowedSockets};
+use crate::socket::Socket;
+
+pub(super) type ConnectError = Box<dyn Error + Send + Sync>;
+
+pub(super) trait Transport: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> Transport for T {}
+
+/// The settings for connections that all endpoints of a service share.
+pub(super) struct Dialer {
+    pub(super) tls: Verifier,
+    pub(super) sockets: AllowedSockets,
+}
+
+/// Connects to an endpoint. The caller limits the time.
+pub(super) async fn open(
+    target: &Target,
+    is_http2: bool,
+) -> Result<TokioIo<Box<dyn Transport>>, ConnectError> {
+    let Dialer { tls, sockets } = &*target.dialer;
+    let server = match &target.endpoint.location {
+        Location::Socket(path) => return Ok(TokioIo::new(Box::new(sockets.connect(path).await?))),
+        Location::Network(server) => server,
+    };
+    let socket = match target.endpoint.address {
+        Some(address) => {
+            let fallback = target.fallback.load().as_deref().copied();
+            weir_tls::dial_addresses(once(address).chain(fallback).collect()).await?
+        }
+        None => weir_tls::dial(&server.host, server.port).await?,
+    };
+    let socket = Socket::new(socket);
+    Ok(TokioIo::new(if server.scheme == Scheme::Https {
+        Box::new(tls.secure(socket, &server.host, is_http2).await?)
+    } else {
+        Box::new(socket)
+    }))
+}
