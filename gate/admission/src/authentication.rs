@@ -13,6 +13,7 @@ use crate::{
     identity::Identity,
     jwt::TokenError,
     place::{Field, Place},
+    reason::Reason,
     refusal::Refusal,
     shared::Admission,
 };
@@ -132,15 +133,16 @@ impl Access {
     pub(crate) fn refusal(&self, denial: &Denial) -> Refusal {
         let mut refusal = match denial {
             Denial::Token(TokenError::NoKeys) => {
-                let refusal = Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "issuer_unavailable");
+                let refusal =
+                    Refusal::new(StatusCode::SERVICE_UNAVAILABLE, Reason::IssuerUnavailable);
                 return refusal.with(RETRY_AFTER, 1);
             }
-            Denial::NoCredential => Refusal::new(StatusCode::UNAUTHORIZED, "no_credential"),
+            Denial::NoCredential => Refusal::new(StatusCode::UNAUTHORIZED, Reason::NoCredential),
             Denial::Scope { identity, .. } => Refusal {
                 identity: Some(identity.clone()),
-                ..Refusal::new(StatusCode::FORBIDDEN, "missing_scope")
+                ..Refusal::new(StatusCode::FORBIDDEN, Reason::MissingScope)
             },
-            _ => Refusal::new(StatusCode::UNAUTHORIZED, "wrong_credential"),
+            _ => Refusal::new(StatusCode::UNAUTHORIZED, Reason::WrongCredential),
         };
         // Basic has the first line to itself, since some clients and proxies read no further.
         if let Some(basic) = self

@@ -14,7 +14,7 @@ use http::StatusCode;
 use serde::{Serialize, Serializer};
 use weir_model::{prefix::Prefix, time::millis};
 
-use crate::refusal::Refusal;
+use crate::{reason::Reason, refusal::Refusal};
 
 /// A banned prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -31,7 +31,7 @@ fn as_text<S: Serializer>(prefix: &Prefix, to: S) -> Result<S::Ok, S::Error> {
 }
 
 impl Ban {
-    pub(crate) const REFUSAL: Refusal = Refusal::new(StatusCode::FORBIDDEN, "banned");
+    pub(crate) const REFUSAL: Refusal = Refusal::new(StatusCode::FORBIDDEN, Reason::Banned);
 
     /// Returns the time until its end, in milliseconds.
     pub fn left_ms(self) -> u64 {

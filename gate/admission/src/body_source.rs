@@ -4,7 +4,10 @@ use bytes::Bytes;
 use futures::future::LocalBoxFuture;
 use http::StatusCode;
 
-use crate::refusal::{Refusal, RefusalContent};
+use crate::{
+    reason::Reason,
+    refusal::{Refusal, RefusalContent},
+};
 
 /// The body of a request, which is read only if a limit needs it.
 pub trait BodySource {
@@ -31,20 +34,22 @@ pub enum Unread {
 impl Unread {
     pub(crate) fn refusal(self) -> Refusal {
         let (status, reason, detail) = match self {
-            Self::TooLarge => return Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, "body_too_large"),
+            Self::TooLarge => {
+                return Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, Reason::BodyTooLarge);
+            }
             Self::Incomplete => (
                 StatusCode::BAD_REQUEST,
-                "malformed",
+                Reason::Malformed,
                 "the body is malformed or incomplete",
             ),
             Self::NoRoom => (
                 StatusCode::SERVICE_UNAVAILABLE,
-                "no_memory",
+                Reason::NoMemory,
                 "the gate has no room for the body",
             ),
             Self::Elsewhere => (
                 StatusCode::FORBIDDEN,
-                "no_body",
+                Reason::NoBody,
                 "a limit of this route reads the body, which a subrequest lacks",
             ),
         };

@@ -12,6 +12,7 @@ use crate::{
     crowd::can_share,
     figures::Event,
     limit::{RouteRule, Rule},
+    reason::Reason,
     refusal::Refusal,
     requester::Requester,
     subject::Subject,
@@ -112,7 +113,7 @@ impl Item {
             self.count(Event::TooManyKeys);
             return Err(self.rule.refusal(
                 StatusCode::SERVICE_UNAVAILABLE,
-                "too_many_keys",
+                Reason::TooManyKeys,
                 DISPLACED_RETRY_AFTER,
             ));
         }

@@ -30,6 +30,7 @@ mod overrides;
 mod pass;
 mod place;
 mod preview;
+mod reason;
 mod refusal;
 mod requester;
 mod reserves;
@@ -48,25 +49,24 @@ pub mod warning;
 pub use self::{
     action::{CallDecision, CallError, CallPreview, Field, Quoted},
     bans::Ban,
-    deadline::{has_deadline, has_unknown_deadline},
-    jwt::check_key_file,
-    limit::{KEY_SPACE, client_network},
-    preview::{LimitPreview, MinimumPreview, Preview},
-    reset::ResetError,
-    shards::by_shard,
-    standing::whole_seconds,
-    subject::Head,
-};
-pub use self::{
     body_source::{BodySource, Unread},
     deadline::client_timeout,
+    deadline::{has_deadline, has_unknown_deadline},
     figures::LimitFigures,
     identity::Identity,
+    jwt::check_key_file,
+    limit::{KEY_SPACE, client_network},
     offenders::Offender,
     pass::Pass,
+    preview::{LimitPreview, MinimumPreview, Preview},
+    reason::{Reason, Shortfall},
     refusal::{Refusal, RefusalContent},
+    reset::ResetError,
     rules::{Arrival, Rules},
+    shards::by_shard,
     shared::Admission,
+    standing::whole_seconds,
+    subject::Head,
 };
 
 impl Admission {

@@ -11,6 +11,7 @@ use crate::{
     cost::Tariff,
     crowd::Crowd,
     figures::Counters,
+    reason::Reason,
     refusal::{Refusal, RefusalContent},
     requester::Requester,
     shared::Admission,
@@ -151,7 +152,7 @@ impl Rule {
     pub(crate) fn refusal(
         &self,
         status: StatusCode,
-        reason: &'static str,
+        reason: Reason,
         retry_after: Duration,
     ) -> Refusal {
         let seconds = whole_seconds(retry_after).max(1);
@@ -179,7 +180,7 @@ impl Rule {
         let mut parts = self.limit.per.iter();
         match parts.find(|part| subject.head.repeats(part)) {
             Some(part) => Err(self.bad_request(
-                "repeated_value",
+                Reason::RepeatedValue,
                 format!("the request has different values for {part}"),
             )),
             None => Ok(()),
@@ -191,7 +192,7 @@ impl Rule {
     pub(crate) fn check_body(&self, subject: &Subject<'_>) -> Result<(), Refusal> {
         match subject.body.and_then(|body| body.fault(&self.limit)) {
             Some((name, fault)) => Err(self.bad_request(
-                "invalid_body",
+                Reason::InvalidBody,
                 format!("cannot read the field {name:?}: {fault}"),
             )),
             None => Ok(()),
@@ -199,7 +200,7 @@ impl Rule {
     }
 
     #[cold]
-    fn bad_request(&self, reason: &'static str, detail: String) -> Refusal {
+    fn bad_request(&self, reason: Reason, detail: String) -> Refusal {
         Refusal {
             limit: Some(self.name.clone()),
             content: Some(Box::new(RefusalContent::Detail(detail))),

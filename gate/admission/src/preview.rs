@@ -14,6 +14,7 @@ use crate::{
     identity::{Identity, plan},
     item::DISPLACED_RETRY_AFTER,
     limit::{RouteRule, Rule},
+    reason::Reason,
     refusal::Refusal,
     requester::Requester,
     rules::{RouteRules, Rules},
@@ -172,7 +173,7 @@ impl Rules {
         let mut refusal = ban.map(|_| Ban::REFUSAL);
         let mut limits = Vec::new();
         let is_unreadable = |(refusal, _): &(Refusal, _)| {
-            matches!(refusal.reason, "repeated_value" | "invalid_body")
+            matches!(refusal.reason, Reason::RepeatedValue | Reason::InvalidBody)
         };
         for (step, then) in [
             (&route.address_limits, denied),
@@ -240,7 +241,7 @@ impl LimitPreview {
             preview.verdict = "needs_customer";
         } else if let Some(allowance) = allowance {
             if let Err(unclear) = rule.check_values(subject) {
-                preview.verdict = unclear.reason;
+                preview.verdict = unclear.reason.label();
                 refusal = Some((unclear, Duration::MAX));
             } else {
                 let time_left = route.time_allowed(subject.head.headers);

@@ -4,15 +4,18 @@ use std::sync::Arc;
 
 use http::{HeaderName, HeaderValue, StatusCode};
 
-use crate::identity::{Identity, plan};
+use crate::{
+    identity::{Identity, plan},
+    reason::Reason,
+};
 
 /// A refused request. The proxy writes the answer.
 #[derive(Clone, Debug)]
 pub struct Refusal {
     /// A status from 400 to 499, or 503.
     pub status: StatusCode,
-    /// The label in metrics and logs.
-    pub reason: &'static str,
+    /// The reason in metrics and logs.
+    pub reason: Reason,
     /// The name of the limit that refused.
     pub limit: Option<Arc<str>>,
     /// The client, if it was authenticated.
@@ -38,12 +41,12 @@ pub enum RefusalContent {
 
 impl Refusal {
     /// The refusal of a client outside its route's `from`.
-    pub const OUTSIDER: Self = Self::new(StatusCode::FORBIDDEN, "address_not_allowed");
+    pub const OUTSIDER: Self = Self::new(StatusCode::FORBIDDEN, Reason::AddressNotAllowed);
 
     /// The refusal of a suspended customer.
-    pub(crate) const SUSPENDED: Self = Self::new(StatusCode::FORBIDDEN, "suspended");
+    pub(crate) const SUSPENDED: Self = Self::new(StatusCode::FORBIDDEN, Reason::Suspended);
 
-    pub(crate) const fn new(status: StatusCode, reason: &'static str) -> Self {
+    pub(crate) const fn new(status: StatusCode, reason: Reason) -> Self {
         Self {
             status,
             reason,

@@ -18,6 +18,7 @@ use crate::{
     item::Item,
     limit::{RouteRule, client_network},
     offenders::Offender,
+    reason::Reason,
     refusal::Refusal,
     requester::Requester,
     reserves,
@@ -148,7 +149,7 @@ impl Step {
             let item = last.map_or(&self.items[0], |(item, _)| item);
             return Err(item.rule.refusal(
                 StatusCode::TOO_MANY_REQUESTS,
-                "too_many_waiting",
+                Reason::TooManyWaiting,
                 delay,
             ));
         }
@@ -410,7 +411,7 @@ pub(crate) fn weightiest(
         (
             matches!(
                 refusal.reason,
-                "over_limit" | "repeated_value" | "invalid_body"
+                Reason::OverLimit | Reason::RepeatedValue | Reason::InvalidBody
             ),
             *wait,
         )
@@ -420,21 +421,23 @@ pub(crate) fn weightiest(
 }
 
 /// Returns the event, status and reason of a verdict that refuses.
-pub(crate) const fn refusal_of(verdict: Verdict) -> Option<(Event, StatusCode, &'static str)> {
+pub(crate) const fn refusal_of(verdict: Verdict) -> Option<(Event, StatusCode, Reason)> {
     Some(match verdict {
         Verdict::Within => return None,
-        Verdict::Over | Verdict::OverCached => {
-            (Event::Refused, StatusCode::TOO_MANY_REQUESTS, "over_limit")
-        }
+        Verdict::Over | Verdict::OverCached => (
+            Event::Refused,
+            StatusCode::TOO_MANY_REQUESTS,
+            Reason::OverLimit,
+        ),
         Verdict::TooManyKeys => (
             Event::TooManyKeys,
             StatusCode::SERVICE_UNAVAILABLE,
-            "too_many_keys",
+            Reason::TooManyKeys,
         ),
         Verdict::Unavailable => (
             Event::Unavailable,
             StatusCode::SERVICE_UNAVAILABLE,
-            "limit_unavailable",
+            Reason::LimitUnavailable,
         ),
     })
 }

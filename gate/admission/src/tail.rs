@@ -18,6 +18,8 @@ use weir_model::{names::clipped, prefix::Prefix, time::Utc};
 use weir_proto::gate::v1::TailQuestion;
 use weir_traffic::tail::{Batch, MAX_REFUSALS, Refusal};
 
+use crate::reason::Reason;
+
 /// Maximum number of readers. A further one gets an error.
 const MAX_READERS: usize = 16;
 /// The mean size of a sample while a flood lasts. Nobody could read more.
@@ -31,8 +33,8 @@ const MAX_TEXT_CHARS: usize = 200;
 pub struct Refused<'a> {
     /// The status of the response. A call has none.
     pub status: Option<u16>,
-    /// The label of the reason.
-    pub reason: &'static str,
+    /// The reason.
+    pub reason: Reason,
     /// The limit that has refused.
     pub limit: Option<&'a str>,
     /// The name of the route or the action.
@@ -194,7 +196,7 @@ impl Refused<'_> {
             time: format!("{}.{:03}Z", Utc(now.as_secs()), now.subsec_millis()),
             node: String::new(),
             status: self.status,
-            reason: self.reason.to_owned(),
+            reason: self.reason.label().to_owned(),
             limit: self.limit.map(str::to_owned),
             route: self.route.map(str::to_owned),
             address: self
@@ -230,7 +232,7 @@ mod tests {
     fn refused(customer: &str) -> Refused<'_> {
         Refused {
             status: None,
-            reason: "over_limit",
+            reason: Reason::OverLimit,
             limit: None,
             route: None,
             address: None,

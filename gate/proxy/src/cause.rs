@@ -1,5 +1,7 @@
 //! The causes for which a request ends before its response is complete.
 
+use weir_admission::Reason;
+
 /// The cause of an early end. A refusal is none, since it is a complete response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
@@ -24,21 +26,18 @@ pub(crate) enum Cause {
 }
 
 impl Cause {
-    /// The labels in metrics and logs, in the order of the variants.
-    pub(crate) const REASONS: [&str; 9] = [
-        "body_too_large",
-        "broken",
-        "cancelled",
-        "client_stalled",
-        "evicted",
-        "idle",
-        "protocol_error",
-        "service_stalled",
-        "stopped",
-    ];
-
-    pub(crate) const fn reason(self) -> &'static str {
-        Self::REASONS[self as usize]
+    pub(crate) const fn reason(self) -> Reason {
+        match self {
+            Self::BodyTooLarge => Reason::BodyTooLarge,
+            Self::Broken => Reason::Broken,
+            Self::Cancelled => Reason::Cancelled,
+            Self::ClientStalled => Reason::ClientStalled,
+            Self::Evicted => Reason::Evicted,
+            Self::Idle => Reason::Idle,
+            Self::ProtocolError => Reason::ProtocolError,
+            Self::ServiceStalled => Reason::ServiceStalled,
+            Self::Stopped => Reason::Stopped,
+        }
     }
 
     /// Returns the status for the log if no response has begun. 499 is the one of nginx.

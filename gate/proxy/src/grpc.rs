@@ -36,7 +36,7 @@ pub(crate) fn early_status(cause: Cause, reset: Option<Reason>) -> HeaderMap {
     };
     status(
         code,
-        &format!("the gate ended the call: {}", cause.reason()),
+        &format!("the gate ended the call: {}", cause.reason().label()),
     )
 }
 

@@ -10,12 +10,11 @@ use weir_model::requests::Allowance;
 use super::tickets::Ticket;
 use crate::{
     limit::Rule,
+    reason::Reason,
     standing::{Standing, standard_headers},
     step::refusal_of,
 };
 
-/// The reason for an amount that can never fit.
-const TOO_LARGE: &str = "too_large";
 /// The wait after a refusal that has no known end.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
@@ -23,7 +22,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub struct CallDecision {
     /// The reason for a refusal.
-    pub(super) reason: Option<&'static str>,
+    pub(super) reason: Option<Reason>,
     wait: Duration,
     /// The name and the remainder of the limit that matters most.
     pub(super) limit: Option<(Arc<str>, u64)>,
@@ -50,13 +49,13 @@ impl CallDecision {
             .filter_map(|finding| Some((finding, finding.reason()?)))
             .max_by_key(|&(finding, reason)| {
                 (
-                    reason == TOO_LARGE,
-                    reason == "over_limit",
+                    reason == Reason::TooLarge,
+                    reason == Reason::OverLimit,
                     finding.outcome.reset,
                 )
             });
         let (named, wait) = match refusing {
-            Some((finding, TOO_LARGE)) => (Some(finding), None),
+            Some((finding, Reason::TooLarge)) => (Some(finding), None),
             Some((finding, _)) => (Some(finding), Some(finding.outcome.reset)),
             None => (
                 findings.iter().min_by_key(|finding| remaining(finding)),
@@ -75,23 +74,23 @@ impl CallDecision {
 
     /// Returns the refusal of a gate without a requests file.
     pub fn no_policy() -> Self {
-        Self::refusal("no_policy", None, RETRY_PAUSE)
+        Self::refusal(Reason::NoPolicy, None, RETRY_PAUSE)
     }
 
     pub(super) fn too_many_tickets() -> Self {
-        Self::refusal("too_many_tickets", None, RETRY_PAUSE)
+        Self::refusal(Reason::TooManyTickets, None, RETRY_PAUSE)
     }
 
     pub(super) fn suspended() -> Self {
-        Self::refusal("suspended", None, Duration::ZERO)
+        Self::refusal(Reason::Suspended, None, Duration::ZERO)
     }
 
     pub(super) fn unknown_ticket() -> Self {
-        Self::refusal("unknown_ticket", None, Duration::ZERO)
+        Self::refusal(Reason::UnknownTicket, None, Duration::ZERO)
     }
 
     /// Returns a refusal for which no counter was read.
-    pub(super) fn refusal(reason: &'static str, limit: Option<Arc<str>>, wait: Duration) -> Self {
+    pub(super) fn refusal(reason: Reason, limit: Option<Arc<str>>, wait: Duration) -> Self {
         Self {
             reason: Some(reason),
             wait,
@@ -128,7 +127,7 @@ impl CallDecision {
 
     /// Returns the label of the reason for a refusal; empty for an allowed call.
     pub fn reason(&self) -> &'static str {
-        self.reason.unwrap_or_default()
+        self.reason.map_or("", Reason::label)
     }
 
     /// Returns the ticket of a call with `hold`; empty without one.
@@ -163,10 +162,14 @@ impl Serialize for CallDecision {
 }
 
 impl Finding {
-    fn reason(&self) -> Option<&'static str> {
+    fn reason(&self) -> Option<Reason> {
         let (_, _, reason) = refusal_of(self.outcome.verdict)?;
         let is_too_large = self.amount > self.rule.limit.largest_amount(self.allowance).into();
-        Some(if is_too_large { TOO_LARGE } else { reason })
+        Some(if is_too_large {
+            Reason::TooLarge
+        } else {
+            reason
+        })
     }
 
     fn delay(&self) -> Option<Duration> {

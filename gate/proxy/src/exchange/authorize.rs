@@ -1,6 +1,7 @@
 //! Forward authentication: another proxy asks whether it may forward a request.
 
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, Uri, request::Parts};
+use weir_admission::Reason;
 use weir_fields::{is_alike, overriding_methods, with_dashes};
 use weir_model::requests::{Handler, HeaderPart, Route};
 use weir_routing::is_misleading;
@@ -123,7 +124,7 @@ fn check_preflight(exchange: &Exchange) -> Result<(), ErrorResponse> {
 }
 
 fn fixed_response() -> ErrorResponse {
-    ErrorResponse::new(StatusCode::FORBIDDEN, "fixed_response")
+    ErrorResponse::new(StatusCode::FORBIDDEN, Reason::FixedResponse)
         .because("the route has a fixed response, which only the gate can send")
 }
 
@@ -158,7 +159,7 @@ fn ambiguity(
 
 /// Returns the refusal of a request that a service could read otherwise. nginx would turn 400 into 500.
 fn ambiguous(detail: &str) -> ErrorResponse {
-    ErrorResponse::new(StatusCode::FORBIDDEN, "malformed").because(detail)
+    ErrorResponse::new(StatusCode::FORBIDDEN, Reason::Malformed).because(detail)
 }
 
 /// Returns a target from its path on. `parsed` is the same target.

@@ -9,6 +9,7 @@ use std::{
 use http::{Request, Response, StatusCode, Version, request::Parts};
 use http_body::Body as _;
 use http_body_util::BodyExt as _;
+use weir_admission::Reason;
 
 use super::{
     answer::Content, forward::Protocol, headers, hints::Hints, refusal::ErrorResponse,
@@ -108,12 +109,12 @@ impl Call<'_> {
             Attempt::Answered(response, lease) => self
                 .open_tunnel(response, lease)
                 .await
-                .ok_or_else(|| failure("broken")),
-            Attempt::Broken { .. } => Err(failure("broken")),
-            Attempt::Unprocessed { .. } => Err(failure("unprocessed")),
-            Attempt::Unsent(NoLink::Unreachable) => Err(failure("unreachable")),
+                .ok_or_else(|| failure(Reason::Broken)),
+            Attempt::Broken { .. } => Err(failure(Reason::Broken)),
+            Attempt::Unprocessed { .. } => Err(failure(Reason::Unprocessed)),
+            Attempt::Unsent(NoLink::Unreachable) => Err(failure(Reason::Unreachable)),
             Attempt::Unsent(NoLink::Exhausted) => {
-                Err(ErrorResponse::unavailable("no_connection", 1)
+                Err(ErrorResponse::unavailable(Reason::NoConnection, 1)
                     .because("the gate has too many connections to services"))
             }
         }

@@ -10,6 +10,7 @@ use http::{
     },
     request::Parts,
 };
+use weir_admission::Reason;
 use weir_model::requests::{Cors, Route};
 use weir_routing::matches_origin;
 
@@ -35,7 +36,7 @@ pub(super) fn asked_method(head: &Parts) -> Option<&str> {
 /// Returns the headers that only the answer to a preflight has.
 pub(super) fn preflight(cors: &Cors, asked: &HeaderMap) -> Result<HeaderMap, ErrorResponse> {
     if allowed(cors, asked.get(ORIGIN)).is_none() {
-        return Err(ErrorResponse::new(StatusCode::FORBIDDEN, "origin")
+        return Err(ErrorResponse::new(StatusCode::FORBIDDEN, Reason::Origin)
             .because("this origin is not allowed"));
     }
     let mut headers = HeaderMap::new();

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, net::IpAddr, time::Instant};
 
 use http::{HeaderMap, Request, Uri, request::Parts};
 use serde::Serialize;
-use weir_admission::{Head, Identity, Preview};
+use weir_admission::{Head, Identity, Preview, Reason};
 use weir_fields::content_length;
 use weir_gate_experiments::Enrolment;
 use weir_model::requests::Route;
@@ -161,8 +161,8 @@ impl Explanation {
             .or(found.err())
             .or_else(|| oversized_body(route?, &headers))
             .or_else(|| missing_secret(policy, index?))
-            .or(is_throttled.then(|| ErrorResponse::unavailable("throttled", 0)))
-            .or(has_no_endpoint.then(|| ErrorResponse::unavailable("no_endpoint", 0)));
+            .or(is_throttled.then(|| ErrorResponse::unavailable(Reason::Throttled, 0)))
+            .or(has_no_endpoint.then(|| ErrorResponse::unavailable(Reason::NoEndpoint, 0)));
         Self {
             policy_version: policy.document.version,
             route: named.map(|index| policy.requests.routes[index].name.clone()),
@@ -183,7 +183,7 @@ impl Explanation {
                 "admitted"
             },
             status: refusal.as_ref().map(|refusal| refusal.status.as_u16()),
-            reason: refusal.as_ref().map(|refusal| refusal.reason),
+            reason: refusal.as_ref().map(|refusal| refusal.reason.label()),
             detail: refusal.as_ref().and_then(|refusal| refusal.detail.clone()),
             limit: refusal.and_then(|refusal| Some(refusal.limit?.to_string())),
         }

@@ -5,6 +5,7 @@ use http::{
     header::{CONTENT_LENGTH, CONTENT_TYPE, HOST, TRANSFER_ENCODING},
     request::Parts,
 };
+use weir_admission::Reason;
 use weir_fields::dashed;
 
 use super::refusal::ErrorResponse;
@@ -31,7 +32,10 @@ pub(super) const COMMON_METHODS: &str = "DELETE, GET, HEAD, OPTIONS, PATCH, POST
 pub(super) fn check(head: &Parts) -> Result<HeaderValue, ErrorResponse> {
     let (headers, target) = (&head.headers, head.uri.path_and_query());
     if target.is_some_and(|target| target.as_str().len() > MAX_URI_BYTES) {
-        return Err(ErrorResponse::new(StatusCode::URI_TOO_LONG, "uri_too_long"));
+        return Err(ErrorResponse::new(
+            StatusCode::URI_TOO_LONG,
+            Reason::UriTooLong,
+        ));
     }
     let (mut bytes, mut hosts, mut lengths, mut codings) = (0, 0, 0, 0);
     let (mut host, mut is_chunked) = (None, true);
@@ -54,7 +58,7 @@ pub(super) fn check(head: &Parts) -> Result<HeaderValue, ErrorResponse> {
     }
     if bytes > MAX_HEADER_BYTES || headers.len() > MAX_HEADERS {
         let status = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
-        return Err(ErrorResponse::new(status, "headers_too_large"));
+        return Err(ErrorResponse::new(status, Reason::HeadersTooLarge));
     }
     let host = match (host, head.uri.authority()) {
         _ if hosts > 1 => None,

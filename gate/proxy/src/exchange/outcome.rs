@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use http::HeaderMap;
+use weir_admission::Reason;
 use weir_experiment::Outcome;
 
 use crate::{grpc, report::figures::Disposition};
@@ -18,7 +19,7 @@ pub(super) fn of(
     // A limit may refuse with a status of its own.
     let is_throttled = matches!(
         verdict,
-        Disposition::Refused("over_limit" | "too_many_waiting")
+        Disposition::Refused(Reason::OverLimit | Reason::TooManyWaiting)
     );
     let is_error = status >= 500 && !is_throttled
         || matches!(verdict, Disposition::Failed(_))
@@ -56,14 +57,14 @@ mod tests {
             (200, Admitted, Some(0), "good latency"),
             (200, Admitted, Some(5), "good latency"),
             (200, Admitted, Some(14), "error latency"),
-            (429, Refused("over_limit"), None, "throttled"),
-            (429, Refused("over_limit"), Some(8), "throttled"),
-            (503, Refused("over_limit"), None, "throttled"),
-            (401, Refused("no_credential"), None, ""),
-            (503, Refused("no_endpoint"), None, "error"),
-            (502, Failed("broken"), None, "error latency"),
-            (504, Failed("timeout"), None, "error latency"),
-            (499, Failed("cancelled"), None, "error latency"),
+            (429, Refused(Reason::OverLimit), None, "throttled"),
+            (429, Refused(Reason::OverLimit), Some(8), "throttled"),
+            (503, Refused(Reason::OverLimit), None, "throttled"),
+            (401, Refused(Reason::NoCredential), None, ""),
+            (503, Refused(Reason::NoEndpoint), None, "error"),
+            (502, Failed(Reason::Broken), None, "error latency"),
+            (504, Failed(Reason::Timeout), None, "error latency"),
+            (499, Failed(Reason::Cancelled), None, "error latency"),
         ] {
             let name = grpc::STATUS;
             let headers = HeaderMap::from_iter(grpc_status.map(|code: u16| (name, code.into())));

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, Response, StatusCode, header};
-use weir_admission::RefusalContent;
+use weir_admission::{Reason, RefusalContent};
 use weir_fields::text::{Append as _, append_json};
 use weir_model::requests::ErrorPage;
 
@@ -14,8 +14,8 @@ use crate::{grpc, report::figures::Disposition, throttle::NoSlot, upstream::uplo
 #[derive(Debug)]
 pub(crate) struct ErrorResponse {
     pub(crate) status: StatusCode,
-    /// The label in metrics and logs.
-    pub(crate) reason: &'static str,
+    /// The reason in metrics and logs.
+    pub(crate) reason: Reason,
     /// The cause in words, where the status does not tell it.
     pub(crate) detail: Option<String>,
     pub(super) limit: Option<Arc<str>>,
@@ -27,7 +27,7 @@ pub(crate) struct ErrorResponse {
 }
 
 impl ErrorResponse {
-    pub(super) const fn new(status: StatusCode, reason: &'static str) -> Self {
+    pub(super) const fn new(status: StatusCode, reason: Reason) -> Self {
         Self {
             status,
             reason,
@@ -40,24 +40,24 @@ impl ErrorResponse {
     }
 
     pub(super) fn malformed(detail: impl ToString) -> Self {
-        Self::new(StatusCode::BAD_REQUEST, "malformed").because(detail)
+        Self::new(StatusCode::BAD_REQUEST, Reason::Malformed).because(detail)
     }
 
     pub(super) const fn not_found() -> Self {
-        Self::new(StatusCode::NOT_FOUND, "no_route")
+        Self::new(StatusCode::NOT_FOUND, Reason::NoRoute)
     }
 
     pub(super) fn not_allowed(methods: &str) -> Self {
-        Self::new(StatusCode::METHOD_NOT_ALLOWED, "method").with(header::ALLOW, methods)
+        Self::new(StatusCode::METHOD_NOT_ALLOWED, Reason::Method).with(header::ALLOW, methods)
     }
 
-    pub(super) fn unavailable(reason: &'static str, retry_after_seconds: u32) -> Self {
+    pub(super) fn unavailable(reason: Reason, retry_after_seconds: u32) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, reason)
             .with(header::RETRY_AFTER, retry_after_seconds)
     }
 
     pub(super) const fn timeout() -> Self {
-        Self::new(StatusCode::GATEWAY_TIMEOUT, "timeout")
+        Self::new(StatusCode::GATEWAY_TIMEOUT, Reason::Timeout)
     }
 
     pub(super) fn because(mut self, detail: impl ToString) -> Self {
@@ -115,7 +115,7 @@ impl ErrorResponse {
     pub(super) fn into_response(self, is_grpc: bool) -> Response<Bytes> {
         // The `refusal` of a limit does not apply to gRPC.
         let status = match self.reason {
-            "over_limit" | "too_many_waiting" if is_grpc => StatusCode::TOO_MANY_REQUESTS,
+            Reason::OverLimit | Reason::TooManyWaiting if is_grpc => StatusCode::TOO_MANY_REQUESTS,
             _ => self.status,
         };
         let title = status.canonical_reason().unwrap_or_default();
@@ -179,11 +179,12 @@ impl From<weir_admission::Refusal> for ErrorResponse {
 impl From<NoSlot> for ErrorResponse {
     fn from(cause: NoSlot) -> Self {
         match cause {
-            NoSlot::NoEndpoint => {
-                Self::unavailable("no_endpoint", 1).because("the service has no healthy endpoint")
+            NoSlot::NoEndpoint => Self::unavailable(Reason::NoEndpoint, 1)
+                .because("the service has no healthy endpoint"),
+            NoSlot::Refused(refusal) => {
+                Self::unavailable(Reason::Throttled, refusal.retry_after_seconds)
+                    .because(refusal.reason.as_str())
             }
-            NoSlot::Refused(refusal) => Self::unavailable("throttled", refusal.retry_after_seconds)
-                .because(refusal.reason.as_str()),
         }
     }
 }
@@ -191,7 +192,7 @@ impl From<NoSlot> for ErrorResponse {
 impl From<UploadError> for ErrorResponse {
     fn from(error: UploadError) -> Self {
         let refusal = match error {
-            UploadError::TooLarge => Self::new(StatusCode::PAYLOAD_TOO_LARGE, "body_too_large"),
+            UploadError::TooLarge => Self::new(StatusCode::PAYLOAD_TOO_LARGE, Reason::BodyTooLarge),
             UploadError::Malformed => Self::malformed(error),
         };
         Self {

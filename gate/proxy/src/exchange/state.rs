@@ -14,7 +14,7 @@ use http::{
     request::Parts,
 };
 use weir_admission::{
-    Arrival, Head, Identity, Pass,
+    Arrival, Head, Identity, Pass, Reason,
     tail::{Refused, Tail},
     usage::{Account, Usage},
 };
@@ -237,8 +237,9 @@ impl Exchange {
     }
 
     pub(super) fn policy(&self) -> Result<Arc<Policy>, ErrorResponse> {
-        let missing =
-            || ErrorResponse::unavailable("no_policy", 1).because("the gate has no policy yet");
+        let missing = || {
+            ErrorResponse::unavailable(Reason::NoPolicy, 1).because("the gate has no policy yet")
+        };
         self.policy.clone().ok_or_else(missing)
     }
 
@@ -421,7 +422,7 @@ impl Exchange {
         }
         line.add_number("status", status.into());
         if let Disposition::Refused(reason) | Disposition::Failed(reason) = verdict {
-            line.add_text("reason", reason);
+            line.add_text("reason", reason.label());
         }
     }
 
@@ -445,8 +446,11 @@ impl Exchange {
         let route = &self.policy.as_ref()?.requests.routes[self.route?];
         let sums = match self.verdict {
             Some(Disposition::Refused(
-                "over_limit" | "too_many_waiting" | "too_many_keys" | "limit_unavailable"
-                | "throttled",
+                Reason::OverLimit
+                | Reason::TooManyWaiting
+                | Reason::TooManyKeys
+                | Reason::LimitUnavailable
+                | Reason::Throttled,
             )) => Sums::REFUSAL,
             _ if self.is_sent || self.is_permission => Sums {
                 requests: 1,
@@ -480,7 +484,7 @@ impl Exchange {
         self.log_flag("is_cut_off");
         // The line of a refusal has its reason already.
         if verdict == Disposition::Admitted {
-            self.log("reason", cause.reason());
+            self.log("reason", cause.reason().label());
         }
     }
 

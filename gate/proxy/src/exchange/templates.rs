@@ -4,7 +4,7 @@ use std::{borrow::Cow, fmt::Write as _, net::IpAddr, sync::Arc};
 
 use http::{HeaderMap, HeaderName, HeaderValue, Uri, header::HOST};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use weir_admission::{Identity, Pass};
+use weir_admission::{Identity, Pass, Reason};
 use weir_gate_experiments::{Enrolment, FlagArms, Flags};
 use weir_model::requests::{HeaderChanges, HeaderPart, Route};
 
@@ -119,7 +119,7 @@ pub(super) struct MissingSecret;
 
 impl From<MissingSecret> for ErrorResponse {
     fn from(_: MissingSecret) -> Self {
-        Self::unavailable("no_secret", 1)
+        Self::unavailable(Reason::NoSecret, 1)
             .because("the gate lacks a secret of this route; see its log")
     }
 }

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use http::{Request, StatusCode};
+use weir_admission::Reason;
 
 use super::{
     head::MAX_URI_BYTES,
@@ -25,11 +26,11 @@ pub(crate) fn refuse(
     let is_target_too_long = target.is_some_and(|target| target.len() > MAX_URI_BYTES);
     let refusal = match error.to_string() {
         _ if error.is_parse_too_large() && is_target_too_long => {
-            ErrorResponse::new(StatusCode::URI_TOO_LONG, "uri_too_long")
+            ErrorResponse::new(StatusCode::URI_TOO_LONG, Reason::UriTooLong)
         }
         _ if error.is_parse_too_large() => ErrorResponse::new(
             StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
-            "headers_too_large",
+            Reason::HeadersTooLarge,
         ),
         cause if cause.contains("URI") => ErrorResponse::malformed(format!(
             "{cause}; percent-encode quotation marks, angle brackets and control characters"

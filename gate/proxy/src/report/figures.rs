@@ -1,14 +1,16 @@
 //! The counters of routes and of the whole gate.
 
 use std::{
+    array::from_fn,
     collections::BTreeMap,
     sync::{
-        Mutex, MutexGuard, PoisonError,
+        OnceLock,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
 
+use weir_admission::{Reason, Shortfall};
 use weir_traffic::latency::LatencyCounters;
 
 use crate::cause::Cause;
@@ -19,75 +21,18 @@ pub(super) const DURATION_BOUNDS: [u64; 13] = [
     5_000_000, 15_000_000,
 ];
 
-/// The reasons of [`Disposition::Refused`].
-pub(super) const REFUSALS: &[&str] = &[
-    "address_not_allowed",
-    "ambiguous_path",
-    "banned",
-    "body_too_large",
-    "fixed_response",
-    "headers_too_large",
-    "invalid_body",
-    "issuer_unavailable",
-    "limit_unavailable",
-    "malformed",
-    "method",
-    "missing_scope",
-    "no_body",
-    "no_connection",
-    "no_credential",
-    "no_endpoint",
-    "no_memory",
-    "no_policy",
-    "no_route",
-    "no_secret",
-    "origin",
-    "over_limit",
-    "repeated_value",
-    "suspended",
-    "throttled",
-    "too_many_keys",
-    "too_many_preflights",
-    "too_many_waiting",
-    "uri_too_long",
-    "wrong_credential",
-];
-/// The reasons of [`Disposition::Failed`].
-pub(super) const FAILURES: &[&str] = &[
-    "broken",
-    "cancelled",
-    "client_stalled",
-    "evicted",
-    "idle",
-    "protocol_error",
-    "stopped",
-    "timeout",
-    "unprocessed",
-    "unreachable",
-];
-
 /// The treatment of a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Disposition {
     /// It got the answer that it asked for, with any status.
     Admitted,
     /// The gate did not let it pass, for this reason.
-    Refused(&'static str),
+    Refused(Reason),
     /// It passed, but got no answer from the service, for this reason.
-    Failed(&'static str),
+    Failed(Reason),
 }
 
-impl Disposition {
-    const OVER_LIMIT: Self = Self::Refused("over_limit");
-
-    fn has_listed_reason(self) -> bool {
-        match self {
-            Self::Admitted => true,
-            Self::Refused(reason) => REFUSALS.contains(&reason),
-            Self::Failed(reason) => FAILURES.contains(&reason),
-        }
-    }
-}
+type ByReason = [AtomicU64; Reason::ALL.len()];
 
 /// The requests of one route.
 #[derive(Default)]
@@ -97,12 +42,9 @@ pub(crate) struct RouteFigures {
     pub(super) statuses: [AtomicU64; 3],
     /// The times of the requests that were not refused, since the last sample.
     pub(crate) latency: LatencyCounters,
-    /// The refusals of limits. In a flood all threads count them, so they take no lock.
-    over_limit: AtomicU64,
-    /// The other verdicts. Reasons are constants, which bounds the map.
-    others: Mutex<BTreeMap<Disposition, u64>>,
-    /// The responses that ended after their head and before their end, by reason.
-    cut_off: Mutex<BTreeMap<&'static str, u64>>,
+    /// The other requests. In a flood all threads count them, so they take no lock. They need 1 kB, which a route gets
+    /// with its first such request.
+    shortfalls: OnceLock<Box<[ByReason; Shortfall::COUNT]>>,
     /// The requests for each of [`DURATION_BOUNDS`], and the slower ones.
     pub(super) durations: [AtomicU64; DURATION_BOUNDS.len() + 1],
     pub(super) total_micros: AtomicU64,
@@ -111,14 +53,13 @@ pub(crate) struct RouteFigures {
 impl RouteFigures {
     /// Counts a request, with the time to the head of its answer.
     pub(crate) fn count(&self, verdict: Disposition, status: u16, duration: Duration) {
-        debug_assert!(verdict.has_listed_reason(), "{verdict:?} is not listed");
-        if verdict == Disposition::Admitted {
-            self.admitted.fetch_add(1, Relaxed);
-            self.count_status(status);
-        } else if verdict == Disposition::OVER_LIMIT {
-            self.over_limit.fetch_add(1, Relaxed);
-        } else {
-            *self.lock_others().entry(verdict).or_default() += 1;
+        match verdict {
+            Disposition::Admitted => {
+                self.admitted.fetch_add(1, Relaxed);
+                self.count_status(status);
+            }
+            Disposition::Refused(reason) => self.count_shortfall(Shortfall::Refused, reason),
+            Disposition::Failed(reason) => self.count_shortfall(Shortfall::Failed, reason),
         }
         let micros = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
         let bucket = DURATION_BOUNDS.partition_point(|&bound| bound < micros);
@@ -137,24 +78,24 @@ impl RouteFigures {
     }
 
     pub(crate) fn count_cut_off(&self, cause: Cause) {
-        *self.cut_off().entry(cause.reason()).or_default() += 1;
+        self.count_shortfall(Shortfall::CutOff, cause.reason());
     }
 
-    pub(super) fn cut_off(&self) -> MutexGuard<'_, BTreeMap<&'static str, u64>> {
-        self.cut_off.lock().unwrap_or_else(PoisonError::into_inner)
+    fn count_shortfall(&self, shortfall: Shortfall, reason: Reason) {
+        debug_assert!(reason.explains(shortfall), "{reason:?} lacks {shortfall:?}");
+        let zeros = || Box::new(from_fn(|_| from_fn(|_| AtomicU64::new(0))));
+        let counters = self.shortfalls.get_or_init(zeros);
+        counters[shortfall as usize][reason as usize].fetch_add(1, Relaxed);
     }
 
-    /// Returns the count of each verdict that has occurred, except [`Disposition::Admitted`].
-    pub(super) fn others(&self) -> BTreeMap<Disposition, u64> {
-        let mut others = self.lock_others().clone();
-        if let count @ 1.. = self.over_limit.load(Relaxed) {
-            others.insert(Disposition::OVER_LIMIT, count);
-        }
-        others
-    }
-
-    fn lock_others(&self) -> MutexGuard<'_, BTreeMap<Disposition, u64>> {
-        self.others.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Returns the count of each reason that has occurred, by its label.
+    pub(super) fn by_reason(&self, shortfall: Shortfall) -> BTreeMap<&'static str, u64> {
+        let counters = self.shortfalls.get().into_iter();
+        counters
+            .flat_map(|all| Reason::ALL.iter().zip(&all[shortfall as usize]))
+            .map(|(reason, count)| (reason.label(), count.load(Relaxed)))
+            .filter(|(_, count)| *count > 0)
+            .collect()
     }
 }
 

@@ -1,12 +1,13 @@
 //! The metrics of requests and services.
 
+use weir_admission::{Reason, Shortfall};
 use weir_model::exposition::{Exposition, Kind};
 
 use super::{
-    figures::{DURATION_BOUNDS, FAILURES, REFUSALS},
+    figures::DURATION_BOUNDS,
     snapshot::{RouteSnapshot, ServiceSnapshot, Snapshot},
 };
-use crate::{body::budget::Budget, cause::Cause};
+use crate::body::budget::Budget;
 
 /// Maximum number of routes whose series exist before their first request, which `rate` would otherwise miss.
 /// Each has about 60, and there may be thousands of routes. A series of a further route begins with a request.
@@ -67,16 +68,17 @@ fn requests(page: &mut Exposition, routes: &[&RouteSnapshot], from_zero: usize) 
             family.sample(&labels, count);
         };
         sample("admitted", "", route.admitted);
-        for (verdict, reasons, counts) in [
-            ("refused", REFUSALS, &route.refused),
-            ("failed", FAILURES, &route.failed),
+        for (verdict, shortfall, counts) in [
+            ("refused", Shortfall::Refused, &route.refused),
+            ("failed", Shortfall::Failed, &route.failed),
         ] {
             for (reason, count) in counts {
                 sample(verdict, reason, *count);
             }
             if index < from_zero {
-                let unused = reasons
-                    .iter()
+                let unused = shortfall
+                    .reasons()
+                    .map(Reason::label)
                     .filter(|reason| !counts.contains_key(*reason));
                 unused.for_each(|reason| sample(verdict, reason, 0));
             }
@@ -88,7 +90,7 @@ fn cut_off(page: &mut Exposition, routes: &[&RouteSnapshot], from_zero: usize) {
     let help = "Responses that ended after their head and before their end.";
     let mut family = page.family("weir_responses_cut_off_total", Kind::Counter, help);
     for (index, route) in routes.iter().enumerate() {
-        for reason in Cause::REASONS {
+        for reason in Shortfall::CutOff.reasons().map(Reason::label) {
             let count = route.cut_off.get(reason).copied().unwrap_or_default();
             if count > 0 || index < from_zero {
                 family.sample(&[("route", &*route.name), ("reason", reason)], count);

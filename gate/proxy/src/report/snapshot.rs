@@ -3,10 +3,11 @@
 use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed, time::Instant};
 
 use serde::Serialize;
+use weir_admission::Shortfall;
 use weir_gate_core::balancing::{Candidate as _, Standing};
 use weir_model::requests::Route;
 
-use super::figures::{Disposition, GateFigures, RouteFigures};
+use super::figures::{GateFigures, RouteFigures};
 use crate::{
     policy::Policy,
     throttle::{self, Throttles},
@@ -128,22 +129,16 @@ impl RouteSnapshot {
     }
 
     fn counts(figures: &RouteFigures) -> Self {
-        let mut counts = Self {
+        Self {
             statuses: figures.statuses.each_ref().map(|count| count.load(Relaxed)),
             admitted: figures.admitted.load(Relaxed),
-            cut_off: figures.cut_off().clone(),
+            refused: figures.by_reason(Shortfall::Refused),
+            failed: figures.by_reason(Shortfall::Failed),
+            cut_off: figures.by_reason(Shortfall::CutOff),
             total_seconds: figures.total_micros.load(Relaxed) as f64 / 1e6,
             durations: figures.durations.iter().map(|n| n.load(Relaxed)).collect(),
             ..Self::default()
-        };
-        for (verdict, count) in figures.others() {
-            match verdict {
-                Disposition::Refused(reason) => counts.refused.insert(reason, count),
-                Disposition::Failed(reason) => counts.failed.insert(reason, count),
-                Disposition::Admitted => None,
-            };
         }
-        counts
     }
 }
 

@@ -3,6 +3,7 @@
 use std::{borrow::Cow, collections::BTreeSet};
 
 use http::{Method, StatusCode, request::Parts};
+use weir_admission::Reason;
 use weir_fields::overriding_methods;
 use weir_model::requests::Cors;
 use weir_routing::{Match, service_path};
@@ -64,7 +65,7 @@ pub(crate) fn plan<'a>(
         Match::Route(index) => *reported.insert(index),
         Match::NotFound => return Err(ErrorResponse::not_found()),
         Match::Ambiguous => {
-            let refusal = ErrorResponse::new(StatusCode::NOT_FOUND, "ambiguous_path");
+            let refusal = ErrorResponse::new(StatusCode::NOT_FOUND, Reason::AmbiguousPath);
             return Err(refusal
                 .because("some servers read this spelling of the path as that of another route"));
         }

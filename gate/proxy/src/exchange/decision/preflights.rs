@@ -8,7 +8,7 @@ use std::{
 };
 
 use http::StatusCode;
-use weir_admission::client_network;
+use weir_admission::{Reason, client_network};
 
 use crate::exchange::refusal::ErrorResponse;
 
@@ -31,7 +31,7 @@ pub(super) fn count(address: IpAddr, now: Instant) -> Result<(), ErrorResponse> 
     window.take_if(|(start, _)| now >= *start + WINDOW);
     let (_, count) = window.get_or_insert((now, 0));
     if *count == MAX_PREFLIGHTS {
-        let mut refusal = ErrorResponse::unavailable("too_many_preflights", 1);
+        let mut refusal = ErrorResponse::unavailable(Reason::TooManyPreflights, 1);
         refusal.status = StatusCode::TOO_MANY_REQUESTS;
         return Err(refusal);
     }
