@@ -17,10 +17,10 @@ use nix::{
 use tokio::{
     net::lookup_host,
     sync::{Notify, mpsc, watch},
-    time::{MissedTickBehavior, interval, sleep},
+    time::{MissedTickBehavior, interval},
 };
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Status};
+use tonic::{Code, Status, Streaming, transport::Channel};
 use tracing::{info, warn};
 use uuid::Uuid;
 use weir_gate_core::TICK;
@@ -29,10 +29,13 @@ use weir_model::{
     health::ProcessHealth,
     partition::{Gate, GateLease},
 };
-use weir_node_client::{RECONNECT_PAUSE, connect};
-use weir_proto::gate::{
-    locked_byte, locks_beside,
-    v1::{Introduction, leases_client::LeasesClient},
+use weir_node_client::{Subscriber, subscribe};
+use weir_proto::{
+    gate::{
+        locked_byte, locks_beside,
+        v1::{Introduction, leases_client::LeasesClient},
+    },
+    partitions,
 };
 
 use crate::{
@@ -65,28 +68,24 @@ pub(crate) struct LeaseClient {
     /// Is notified if the host has left the fleet of this gate's files.
     pub(crate) departure: Arc<Notify>,
     pub(crate) gap_log: GapLog,
+    /// The locked file by which the node sees that this process runs.
+    pub(crate) lock: Option<File>,
 }
 
-impl LeaseClient {
-    /// Attaches to the node again and again. Each reason of a failure is logged once.
-    pub(crate) async fn run(mut self) {
-        let (mut logged, mut lock) = (String::new(), None);
-        loop {
-            let attached = self.attach(&mut lock, &mut logged).await;
-            self.hub.with_engine(|engine, _| engine.note_lost_node());
-            if let Err(status) = attached
-                && logged != status.message()
-            {
-                logged = status.message().to_owned();
-                let socket = self.settings.socket.display();
-                warn!(%socket, reason = logged, "no contact with the node; the lease runs out");
-            }
-            sleep(RECONNECT_PAUSE).await;
-        }
-    }
+/// One stream of reports and leases.
+pub(crate) struct Attachment {
+    node: NodeId,
+    /// The address at which other gates reach this one.
+    address: SocketAddr,
+    reports: mpsc::Sender<partitions::v1::GateReport>,
+    leases: Streaming<partitions::v1::GateLease>,
+}
 
-    async fn attach(&mut self, lock: &mut Option<File>, logged: &mut String) -> Result<(), Status> {
-        let mut client = LeasesClient::new(connect(&self.settings.socket).await?);
+impl Subscriber for LeaseClient {
+    type Stream = Attachment;
+
+    async fn open(&mut self, channel: Channel) -> Result<Attachment, Status> {
+        let mut client = LeasesClient::new(channel);
         let certified_host = self.certified.map(|host| host.0.into_bytes().to_vec());
         let introduction = Introduction {
             certified_host: certified_host.unwrap_or_default(),
@@ -106,18 +105,32 @@ impl LeaseClient {
         let address = self.address(&host.advertise).await?;
         // The earlier lock stays until the new one is taken: a free lock tells the node that this process has ended.
         match self.lock() {
-            Ok(file) => *lock = Some(file),
+            Ok(file) => self.lock = Some(file),
             Err(error) => {
                 warn!(%error, "cannot lock the file beside the node's socket; a crash will cost a whole lease")
             }
         }
         let (reports, outbound) = mpsc::channel(MAX_WAITING_REPORTS);
-        let mut leases = client
+        let leases = client
             .attach(ReceiverStream::new(outbound))
             .await?
             .into_inner();
         info!(%node, %address, "attached to the node");
-        logged.clear();
+        Ok(Attachment {
+            node,
+            address,
+            reports,
+            leases,
+        })
+    }
+
+    async fn follow(&mut self, stream: Attachment) -> Result<(), Status> {
+        let Attachment {
+            node,
+            address,
+            reports,
+            mut leases,
+        } = stream;
         // Twice in a tick, so that each report of the node has a new one.
         let mut ticks = interval(TICK / 2);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -142,6 +155,21 @@ impl LeaseClient {
                 let _ = reports.try_send((&report).into());
             }
         }
+    }
+
+    async fn disconnected(&mut self, new_failure: Option<&Status>) {
+        self.hub.with_engine(|engine, _| engine.note_lost_node());
+        if let Some(reason) = new_failure.map(Status::message) {
+            let socket = self.settings.socket.display();
+            warn!(%socket, reason, "no contact with the node; the lease runs out");
+        }
+    }
+}
+
+impl LeaseClient {
+    /// Attaches to the node again and again.
+    pub(crate) async fn run(self) {
+        subscribe(self.settings.socket.clone(), self).await;
     }
 
     fn accept(&mut self, lease: &GateLease) {

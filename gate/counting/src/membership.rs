@@ -181,6 +181,7 @@ impl Membership {
             is_removed: is_removed.clone(),
             departure: departure.clone(),
             gap_log,
+            lock: None,
         };
         let links = Links::new(hub.clone(), greeting, settings.timeout);
         let (ready, is_ready) = watch::channel(false);

@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeMap,
-    fs,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -12,11 +11,15 @@ use prost::Message as _;
 use tokio::{sync::watch, time::sleep};
 use tracing::warn;
 use weir_admission::{Admission, Ban};
+use weir_node_client::SavedCopy;
 use weir_proto::gate::v1::{FeedBanShard, FeedUpdate};
-use weir_system::durable::save_each;
 
-/// The name of the copy in the state directory.
-pub(crate) const FILE: &str = "bans";
+/// The copy in the state directory.
+pub(crate) const COPY: SavedCopy = SavedCopy {
+    file: "bans",
+    content: "the bans",
+    title: "the saved bans",
+};
 /// Minimum time between two writes of the copy, so that a storm of bans leaves the disk to the counters.
 const SAVE_PAUSE: Duration = Duration::from_secs(1);
 
@@ -33,18 +36,14 @@ pub(super) struct Follower {
 impl Follower {
     /// Puts the saved bans in force, and saves later changes in a task.
     pub(super) fn start(state_dir: &Path, admission: Admission) -> Self {
-        let file = state_dir.join(FILE);
         let follower = Self {
             admission,
             shards: watch::Sender::default(),
         };
-        match FeedUpdate::decode(&*fs::read(&file).unwrap_or_default()) {
-            Ok(saved) => follower.apply(saved.ban_shards),
-            Err(error) => {
-                warn!(file = %file.display(), %error, "the saved bans are damaged; waiting for weir-node");
-            }
+        if let Some(saved) = COPY.read::<FeedUpdate>(state_dir) {
+            follower.apply(saved.ban_shards);
         }
-        tokio::spawn(save(follower.shards.subscribe(), file));
+        tokio::spawn(save(follower.shards.subscribe(), state_dir.to_owned()));
         follower
     }
 
@@ -94,11 +93,12 @@ fn checked(shard: &FeedBanShard) -> Option<(u8, Vec<Ban>)> {
     Some((shard.index.try_into().ok()?, bans.collect::<Option<_>>()?))
 }
 
-/// Writes the latest shards to a file, at most once in [`SAVE_PAUSE`].
-async fn save(mut changes: watch::Receiver<EncodedShards>, file: PathBuf) {
+/// Writes the latest shards to the copy, at most once in [`SAVE_PAUSE`].
+async fn save(mut changes: watch::Receiver<EncodedShards>, state_dir: PathBuf) {
     let (due, to_save) = watch::channel(Vec::<Bytes>::new());
-    let join = |shards: &Vec<Bytes>| Ok(shards.concat());
-    tokio::spawn(save_each(to_save, join, file, "the bans"));
+    tokio::spawn(COPY.save_each(&state_dir, to_save, |shards, to| {
+        shards.iter().try_for_each(|shard| to.write_all(shard))
+    }));
     while changes.changed().await.is_ok() {
         due.send_replace(changes.borrow_and_update().values().cloned().collect());
         sleep(SAVE_PAUSE).await;

@@ -4,21 +4,24 @@
 
 use std::{
     convert::Infallible,
-    fs,
     path::{Path, PathBuf},
 };
 
 use prost::Message as _;
-use tokio::{sync::watch, time::sleep};
+use tokio::sync::watch;
+use tonic::{Status, Streaming, transport::Channel};
 use tracing::debug;
 use weir_model::requests::{Endpoint, Scheme};
-use weir_node_client::{RECONNECT_PAUSE, connect};
+use weir_node_client::{SavedCopy, Subscriber, subscribe};
 use weir_proto::gate::v1::{self, endpoints_client::EndpointsClient};
 use weir_proxy::Gateway;
-use weir_system::durable::save_each;
 
-/// The name of the copy in the state directory.
-pub(crate) const FILE: &str = "endpoints";
+/// The copy in the state directory.
+pub(crate) const COPY: SavedCopy = SavedCopy {
+    file: "endpoints",
+    content: "the endpoints",
+    title: "the saved endpoints",
+};
 /// Maximum size of a message: more than a million endpoints.
 const MAX_MESSAGE_BYTES: usize = 64 << 20;
 
@@ -28,28 +31,18 @@ pub fn follow(
     state_dir: &Path,
     gateway: Gateway,
 ) -> impl Future<Output = Infallible> + use<> {
-    let file = state_dir.join(FILE);
-    let saved = fs::read(&file).unwrap_or_default();
     let follower = Follower {
         gateway,
         all: watch::Sender::default(),
     };
-    follower.apply(v1::EndpointChanges::decode(&*saved).unwrap_or_default());
-    async move {
-        // A slow disk does not delay changes.
-        tokio::spawn(save_each(
-            follower.all.subscribe(),
-            |all| Ok(all.encode_to_vec()),
-            file,
-            "the endpoints",
-        ));
-        loop {
-            if let Err(error) = follower.receive(&socket).await {
-                debug!(%error, "the node sends no endpoints; keeping the present ones");
-            }
-            sleep(RECONNECT_PAUSE).await;
-        }
-    }
+    follower.apply(COPY.read(state_dir).unwrap_or_default());
+    // A slow disk does not delay changes.
+    tokio::spawn(
+        COPY.save_each(state_dir, follower.all.subscribe(), |all, to| {
+            to.write_all(&all.encode_to_vec())
+        }),
+    );
+    subscribe(socket, follower)
 }
 
 struct Follower {
@@ -58,20 +51,30 @@ struct Follower {
     all: watch::Sender<v1::EndpointChanges>,
 }
 
-impl Follower {
-    async fn receive(&self, socket: &Path) -> Result<(), tonic::Status> {
-        let mut client = EndpointsClient::new(connect(socket).await?)
-            .max_decoding_message_size(MAX_MESSAGE_BYTES);
-        let mut changes = client
-            .follow(v1::FollowEndpointsRequest {})
-            .await?
-            .into_inner();
-        while let Some(changes) = changes.message().await? {
+impl Subscriber for Follower {
+    type Stream = Streaming<v1::EndpointChanges>;
+
+    async fn open(&mut self, node: Channel) -> Result<Self::Stream, Status> {
+        let mut client = EndpointsClient::new(node).max_decoding_message_size(MAX_MESSAGE_BYTES);
+        let changes = client.follow(v1::FollowEndpointsRequest {}).await?;
+        Ok(changes.into_inner())
+    }
+
+    async fn follow(&mut self, mut stream: Self::Stream) -> Result<(), Status> {
+        while let Some(changes) = stream.message().await? {
             self.apply(changes);
         }
         Ok(())
     }
 
+    async fn disconnected(&mut self, new_failure: Option<&Status>) {
+        if let Some(error) = new_failure {
+            debug!(%error, "the node sends no endpoints; keeping the present ones");
+        }
+    }
+}
+
+impl Follower {
     fn apply(&self, changes: v1::EndpointChanges) {
         for (service, list) in &changes.services {
             self.gateway.set_endpoints(

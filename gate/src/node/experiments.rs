@@ -10,13 +10,16 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tokio::time::{sleep, timeout};
+use tokio::{
+    sync::oneshot,
+    time::{sleep, timeout},
+};
 use tonic::{Code, Status, Streaming, transport::Channel};
 use tracing::{debug, error, warn};
 use weir_gate_experiments::{FLUSH_PERIOD, Live};
 use weir_language::LANGUAGE_LEVEL;
 use weir_model::experiment::Record;
-use weir_node_client::{RECONNECT_PAUSE, connect};
+use weir_node_client::{Subscriber, connect, next_message, subscribe, within};
 use weir_proto::{
     gate::v1::{
         FollowExperimentsRequest, LiveExperiments, experiment_feed_client::ExperimentFeedClient,
@@ -40,62 +43,70 @@ const LAST_REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum time for which arms stay without the node. Then all units get the policy in force.
 const MAX_UNWATCHED: Duration = Duration::from_secs(30);
 
-/// Keeps the experiments of a gate equal to those of its node.
-pub(crate) struct Follower {
-    socket: PathBuf,
-    parts: Arc<RunningGate>,
-
-    connection: Option<(Channel, Streaming<LiveExperiments>)>,
+/// Starts a task that keeps the experiments of a gate equal to those of its node. Returns when they are in force, so
+/// that a reload changes no arm, or if the node has none to send.
+pub(crate) async fn start_following(socket: PathBuf, parts: Arc<RunningGate>) {
+    let (starting, started) = oneshot::channel();
+    let follower = Follower {
+        parts,
+        starting: Some(starting),
+        lost_at: Instant::now(),
+    };
+    tokio::spawn(subscribe(socket, follower));
+    let Err(_dropped) = started.await;
 }
 
-impl Follower {
-    /// Returns when the experiments are in force, so that a reload changes no arm, or if the node has none to send.
-    pub(crate) async fn start(socket: PathBuf, parts: Arc<RunningGate>) -> Self {
-        let mut follower = Self {
-            socket,
-            parts,
+struct Follower {
+    parts: Arc<RunningGate>,
+    /// Is dropped after the first message or failure.
+    starting: Option<oneshot::Sender<Infallible>>,
+    /// The end of the last stream.
+    lost_at: Instant,
+}
 
-            connection: None,
+impl Subscriber for Follower {
+    type Stream = (Channel, LiveExperiments, Streaming<LiveExperiments>);
+
+    const OPEN_TIMEOUT: Option<Duration> = Some(FIRST_MESSAGE_TIMEOUT);
+
+    async fn open(&mut self, node: Channel) -> Result<Self::Stream, Status> {
+        let mut client = ExperimentFeedClient::new(node.clone());
+        let request = FollowExperimentsRequest {
+            reads: LANGUAGE_LEVEL,
         };
-        follower.connect().await;
-        follower
+        let mut messages = client.follow(request).await?.into_inner();
+        Ok((node, next_message(&mut messages).await?, messages))
     }
 
-    pub(crate) async fn run(mut self) -> Infallible {
-        let mut lost_at = Instant::now();
-        loop {
-            if let Some((channel, messages)) = self.connection.take() {
-                let Err(error) = self.exchange(channel, messages).await;
-                debug!(%error, "the node sends no experiments; keeping the present ones");
-                lost_at = Instant::now();
-            } else if lost_at.elapsed() > MAX_UNWATCHED && self.parts.set_arms(Vec::new()).await {
-                warn!("weir-node is not running; experiments pause on this gate until it is");
-            }
-            sleep(RECONNECT_PAUSE).await;
-            self.connect().await;
+    async fn follow(&mut self, (node, first, messages): Self::Stream) -> Result<(), Status> {
+        apply(&self.parts, &first).await;
+        self.starting = None;
+        let Err(error) = exchange(&self.parts, &node, messages).await;
+        self.lost_at = Instant::now();
+        Err(error)
+    }
+
+    async fn disconnected(&mut self, new_failure: Option<&Status>) {
+        self.starting = None;
+        if let Some(error) = new_failure {
+            debug!(%error, "the node sends no experiments; keeping the present ones");
+        }
+        if self.lost_at.elapsed() > MAX_UNWATCHED && self.parts.set_arms(Vec::new()).await {
+            warn!("weir-node is not running; experiments pause on this gate until it is");
         }
     }
+}
 
-    async fn connect(&mut self) {
-        let opened = timeout(FIRST_MESSAGE_TIMEOUT, open(&self.socket)).await;
-        if let Ok(Ok((channel, first, messages))) = opened {
-            apply(&self.parts, &first).await;
-            self.connection = Some((channel, messages));
-        }
-    }
-
-    async fn exchange(
-        &self,
-        channel: Channel,
-        mut messages: Streaming<LiveExperiments>,
-    ) -> Result<Infallible, Status> {
-        let parts = &self.parts;
-        let mut sending = pin!(send_regularly(&channel, parts));
-        loop {
-            tokio::select! {
-                message = next(&mut messages) => apply(parts, &message?).await,
-                ended = &mut sending => return ended,
-            }
+async fn exchange(
+    parts: &RunningGate,
+    channel: &Channel,
+    mut messages: Streaming<LiveExperiments>,
+) -> Result<Infallible, Status> {
+    let mut sending = pin!(send_regularly(channel, parts));
+    loop {
+        tokio::select! {
+            message = next_message(&mut messages) => apply(parts, &message?).await,
+            ended = &mut sending => return ended,
         }
     }
 }
@@ -137,7 +148,7 @@ async fn send_regularly(channel: &Channel, parts: &RunningGate) -> Result<Infall
 async fn send_tallies(channel: &Channel, parts: &RunningGate) -> Result<(), Status> {
     let mut node = TalliesClient::new(channel.clone());
     for (key, tally) in parts.take_tallies() {
-        in_time(node.add(TallyReport::new(key, &tally))).await?;
+        within(REPORT_TIMEOUT, node.add(TallyReport::new(key, &tally))).await?;
     }
     Ok(())
 }
@@ -148,7 +159,7 @@ async fn send_events(channel: &Channel, parts: &RunningGate) -> Result<(), Statu
     for path in spool.list().await {
         // An older node has no rows, and so no experiment that could need the batch.
         if let Some(batch) = spool.read::<EventBatch>(&path).await?
-            && let Err(status) = in_time(node.take(batch)).await
+            && let Err(status) = within(REPORT_TIMEOUT, node.take(batch)).await
             && status.code() != Code::Unimplemented
         {
             return Err(status);
@@ -156,31 +167,6 @@ async fn send_events(channel: &Channel, parts: &RunningGate) -> Result<(), Statu
         spool.remove(path).await;
     }
     Ok(())
-}
-
-async fn in_time<T>(call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
-    timeout(REPORT_TIMEOUT, call)
-        .await
-        .map_err(|_| Status::deadline_exceeded("no answer"))?
-}
-
-async fn open(
-    socket: &Path,
-) -> Result<(Channel, LiveExperiments, Streaming<LiveExperiments>), Status> {
-    let channel = connect(socket).await?;
-    let mut client = ExperimentFeedClient::new(channel.clone());
-    let mut messages = client
-        .follow(FollowExperimentsRequest {
-            reads: LANGUAGE_LEVEL,
-        })
-        .await?
-        .into_inner();
-    Ok((channel, next(&mut messages).await?, messages))
-}
-
-async fn next(messages: &mut Streaming<LiveExperiments>) -> Result<LiveExperiments, Status> {
-    let message = messages.message().await?;
-    message.ok_or_else(|| Status::unavailable("it is stopping"))
 }
 
 /// Reads a record. The log does not get the reason why it cannot, which might quote a seed.

@@ -2,30 +2,23 @@
 //!
 //! They stay in force while the node is down. A gate that starts then takes them from its own copy.
 
-use std::{
-    convert::Infallible,
-    fs,
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{convert::Infallible, path::PathBuf, time::Duration};
 
-use prost::Message as _;
-use tokio::{
-    sync::watch,
-    task::spawn_blocking,
-    time::{sleep, timeout},
-};
+use tokio::{sync::watch, task::spawn_blocking, time::timeout};
 use tonic::{Status, Streaming, transport::Channel};
 use tracing::warn;
-use weir_node_client::{RECONNECT_PAUSE, connect};
+use weir_node_client::{SavedCopy, Subscriber, next_message, subscribe};
 use weir_proto::gate::v1::{FeedRequest, FeedUpdate, feed_client::FeedClient};
 use weir_proxy::Gateway;
-use weir_system::durable::stream_each;
 
 use super::{bans, in_force::InForce};
 
-/// The name of the copy in the state directory.
-pub(crate) const FILE: &str = "requests";
+/// The copy in the state directory.
+pub(crate) const COPY: SavedCopy = SavedCopy {
+    file: "requests",
+    content: "the document and the keys",
+    title: "the saved document and keys",
+};
 /// Maximum size of an update: the largest document, the most keys of an older node, and the most bans.
 const MAX_UPDATE_BYTES: usize = 36 << 20;
 /// Time limit for the first update on a connection.
@@ -36,79 +29,75 @@ const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(1);
 /// Keeps the gateway's document, keys, overrides and bans equal to those of the node at `socket`.
 pub async fn follow(socket: PathBuf, state_dir: PathBuf, gateway: Gateway) -> Infallible {
     let (in_force, changes) = watch::channel(InForce::default());
-    let file = state_dir.join(FILE);
-    tokio::spawn(stream_each(
-        changes,
-        |in_force, to| in_force.write(to),
-        file.clone(),
-        "the document and the keys",
-    ));
+    tokio::spawn(COPY.save_each(&state_dir, changes, InForce::write));
     let bans = bans::Follower::start(&state_dir, gateway.admission().clone());
     let feed = Feed {
+        socket: socket.clone(),
+        state_dir,
         gateway,
         bans,
         in_force,
+        has_warned: false,
     };
-    let mut is_reported = false;
-    loop {
-        let opened = timeout(FIRST_UPDATE_TIMEOUT, open(&socket)).await;
-        match opened.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer"))) {
-            Ok((mut client, first, mut updates)) => {
-                is_reported = false;
-                // A node that is too old for bans would never lift those that this gate still has.
-                if first.ban_shards.is_empty() {
-                    feed.bans.clear();
-                }
-                feed.apply_and_confirm(first, &mut client).await;
-                while let Ok(Some(update)) = updates.message().await {
-                    feed.apply_and_confirm(update, &mut client).await;
-                }
-            }
-            Err(status) if !is_reported => {
-                is_reported = true;
-                let (socket, reason) = (socket.display(), status.message());
-                warn!(%socket, reason, "cannot reach weir-node; the last document, keys and bans stay in force");
-                if !feed.in_force.borrow().is_complete() {
-                    let saved = fs::read(&file).unwrap_or_default();
-                    match FeedUpdate::decode(&*saved) {
-                        Ok(update) => feed.apply(update).await,
-                        Err(error) => {
-                            warn!(file = %file.display(), %error, "the saved document and keys are damaged; waiting for weir-node")
-                        }
-                    }
-                }
-            }
-            Err(_) => {}
-        }
-        sleep(RECONNECT_PAUSE).await;
-    }
-}
-
-async fn open(
-    socket: &Path,
-) -> Result<(FeedClient<Channel>, FeedUpdate, Streaming<FeedUpdate>), Status> {
-    let mut client =
-        FeedClient::new(connect(socket).await?).max_decoding_message_size(MAX_UPDATE_BYTES);
-    let request = FeedRequest {
-        wants_bans: true,
-        confirms_bans: true,
-        reads: weir_language::LANGUAGE_LEVEL,
-    };
-    let mut updates = client.follow(request).await?.into_inner();
-    let first = updates.message().await?;
-    Ok((
-        client,
-        first.ok_or_else(|| Status::unavailable("it is stopping"))?,
-        updates,
-    ))
+    subscribe(socket, feed).await
 }
 
 #[derive(Clone)]
 struct Feed {
+    socket: PathBuf,
+    state_dir: PathBuf,
     gateway: Gateway,
     bans: bans::Follower,
     /// Its receiver is notified of the complete states, and saves them.
     in_force: watch::Sender<InForce>,
+    /// True once this outage is logged. Its later failures neither warn nor read the copy again.
+    has_warned: bool,
+}
+
+impl Subscriber for Feed {
+    type Stream = (FeedClient<Channel>, FeedUpdate, Streaming<FeedUpdate>);
+
+    const OPEN_TIMEOUT: Option<Duration> = Some(FIRST_UPDATE_TIMEOUT);
+
+    async fn open(&mut self, node: Channel) -> Result<Self::Stream, Status> {
+        let mut client = FeedClient::new(node).max_decoding_message_size(MAX_UPDATE_BYTES);
+        let request = FeedRequest {
+            wants_bans: true,
+            confirms_bans: true,
+            reads: weir_language::LANGUAGE_LEVEL,
+        };
+        let mut updates = client.follow(request).await?.into_inner();
+        Ok((client, next_message(&mut updates).await?, updates))
+    }
+
+    async fn follow(&mut self, stream: Self::Stream) -> Result<(), Status> {
+        let (mut client, first, mut updates) = stream;
+        self.has_warned = false;
+        // A node that is too old for bans would never lift those that this gate still has.
+        if first.ban_shards.is_empty() {
+            self.bans.clear();
+        }
+        self.apply_and_confirm(first, &mut client).await;
+        // A broken stream deserves a warning only if the next attempt fails too.
+        while let Ok(Some(update)) = updates.message().await {
+            self.apply_and_confirm(update, &mut client).await;
+        }
+        Ok(())
+    }
+
+    async fn disconnected(&mut self, new_failure: Option<&Status>) {
+        let Some(status) = new_failure.filter(|_| !self.has_warned) else {
+            return;
+        };
+        self.has_warned = true;
+        let reason = status.message();
+        let socket = self.socket.display();
+        warn!(%socket, reason, "cannot reach weir-node; the last document, keys and bans stay in force");
+        let is_complete = self.in_force.borrow().is_complete();
+        if !is_complete && let Some(saved) = COPY.read(&self.state_dir) {
+            self.apply(saved).await;
+        }
+    }
 }
 
 impl Feed {

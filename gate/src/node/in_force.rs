@@ -98,7 +98,7 @@ impl InForce {
 
     /// Writes one [`FeedUpdate`] with everything, shard by shard. Joined messages are one message, and the keys are
     /// in the field that every release reads.
-    pub(super) fn write(&self, mut to: impl io::Write) -> io::Result<()> {
+    pub(super) fn write(&self, to: &mut dyn io::Write) -> io::Result<()> {
         let mut head = vec![KEYS_TAG];
         prost::encode_length_delimiter(
             self.keys.values().map(|lines| lines.len()).sum(),

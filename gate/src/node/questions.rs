@@ -1,37 +1,45 @@
 //! Questions of operators that the node relays.
 
-use std::{
-    convert::Infallible,
-    path::{Path, PathBuf},
-    sync::Arc,
-};
+use std::{convert::Infallible, path::PathBuf, sync::Arc};
 
-use tokio::{sync::mpsc, time::sleep};
+use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Status;
+use tonic::{Status, Streaming, transport::Channel};
 use tracing::debug;
-use weir_node_client::{RECONNECT_PAUSE, connect};
-use weir_proto::gate::v1::relay_client::RelayClient;
+use weir_node_client::{Subscriber, subscribe};
+use weir_proto::gate::v1::{GateQuestion, GateReply, relay_client::RelayClient};
 
 use crate::{parts::RunningGate, questions::answer};
 
 /// Answers the questions of the node with this socket.
 pub(crate) async fn follow(socket: PathBuf, parts: Arc<RunningGate>) -> Infallible {
-    loop {
-        if let Err(status) = converse(&socket, &parts).await {
-            debug!(error = status.message(), "the node relays no questions");
-        }
-        sleep(RECONNECT_PAUSE).await;
-    }
+    subscribe(socket, Relay(parts)).await
 }
 
-async fn converse(socket: &Path, parts: &RunningGate) -> Result<(), Status> {
-    let mut node = RelayClient::new(connect(socket).await?);
-    let (replies, sent) = mpsc::channel(1);
-    let mut questions = node.answer(ReceiverStream::new(sent)).await?.into_inner();
-    while let Some(question) = questions.message().await? {
-        // A broken stream ends the questions too.
-        let _ = replies.send(answer(parts, question).await).await;
+struct Relay(Arc<RunningGate>);
+
+impl Subscriber for Relay {
+    type Stream = (Streaming<GateQuestion>, mpsc::Sender<GateReply>);
+
+    async fn open(&mut self, node: Channel) -> Result<Self::Stream, Status> {
+        let (replies, sent) = mpsc::channel(1);
+        let questions = RelayClient::new(node)
+            .answer(ReceiverStream::new(sent))
+            .await?;
+        Ok((questions.into_inner(), replies))
     }
-    Ok(())
+
+    async fn follow(&mut self, (mut questions, replies): Self::Stream) -> Result<(), Status> {
+        while let Some(question) = questions.message().await? {
+            // A broken stream ends the questions too.
+            let _ = replies.send(answer(&self.0, question).await).await;
+        }
+        Ok(())
+    }
+
+    async fn disconnected(&mut self, new_failure: Option<&Status>) {
+        if let Some(status) = new_failure {
+            debug!(error = status.message(), "the node relays no questions");
+        }
+    }
 }

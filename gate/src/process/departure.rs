@@ -38,7 +38,13 @@ fn set_aside(state_dir: &Path, departure_ms: u64) -> io::Result<()> {
     fs::create_dir_all(state_dir)?;
     let is_of_fleet = |name: &str| {
         name.starts_with(COUNTERS_PREFIX)
-            || [feed::FILE, bans::FILE, endpoints::FILE, SPOOL_DIRECTORY].contains(&name)
+            || [
+                feed::COPY.file,
+                bans::COPY.file,
+                endpoints::COPY.file,
+                SPOOL_DIRECTORY,
+            ]
+            .contains(&name)
     };
     if other_fleet::set_aside(state_dir, departure_ms, is_of_fleet)? {
         let aside = other_fleet::directory(state_dir, departure_ms);

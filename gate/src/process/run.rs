@@ -237,8 +237,7 @@ async fn start_parts(
     let node_socket = plan.config.node_socket.clone();
     if plan.is_in_fleet() {
         tokio::spawn(node::questions::follow(node_socket.clone(), parts.clone()));
-        let experiments = experiments::Follower::start(node_socket.clone(), parts.clone());
-        tokio::spawn(experiments.await.run());
+        experiments::start_following(node_socket.clone(), parts.clone()).await;
     } else if let Some(socket) = plan.socket.take() {
         tokio::spawn(questions::listen(socket, parts.clone()));
     }

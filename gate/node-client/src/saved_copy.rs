@@ -1,0 +1,136 @@
+//! Files with the latest messages of the node, for a gate that starts while the node is down.
+
+use std::{
+    fs,
+    io::{self, Write},
+    path::Path,
+};
+
+use prost::{DecodeError, Message};
+use tokio::sync::watch;
+use tracing::warn;
+use weir_proto::gate::v1::SavedCopyHeader;
+use weir_system::durable::stream_each;
+
+/// The version that this release writes, and the highest that it reads.
+const VERSION: u32 = 1;
+
+/// One file in the state directory: a [`SavedCopyHeader`], followed by one message.
+pub struct SavedCopy {
+    /// The name of the file.
+    pub file: &'static str,
+    /// The name of its content in the log of writes, such as "the bans".
+    pub content: &'static str,
+    /// The name of the copy in the log of reads, such as "the saved bans".
+    pub title: &'static str,
+}
+
+/// The reason why a copy is ignored.
+#[derive(Debug, PartialEq)]
+enum Flaw {
+    Damaged(DecodeError),
+    Newer { version: u32 },
+}
+
+impl SavedCopy {
+    /// Returns the saved message, if there is one. A copy that cannot be used is logged, and counts as missing.
+    #[must_use]
+    pub fn read<M: Message + Default>(&self, state_dir: &Path) -> Option<M> {
+        let path = state_dir.join(self.file);
+        let file = path.display();
+        let title = self.title;
+        match fs::read(&path).map(|bytes| decode(&bytes)) {
+            Ok(Ok(message)) => return Some(message),
+            Ok(Err(Flaw::Damaged(error))) => {
+                warn!(%file, %error, "{title} are damaged; waiting for weir-node");
+            }
+            Ok(Err(Flaw::Newer { version })) => {
+                warn!(%file, "{title} have version {version}, expected at most {VERSION}; waiting for weir-node");
+            }
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => warn!(%file, %error, "cannot read {title}; waiting for weir-node"),
+        }
+        None
+    }
+
+    /// Returns a task that saves each new value, until the sender is gone. `write` encodes a value as the message.
+    pub fn save_each<T: Clone + Send + Sync + 'static>(
+        &self,
+        state_dir: &Path,
+        values: watch::Receiver<T>,
+        write: fn(&T, &mut dyn Write) -> io::Result<()>,
+    ) -> impl Future<Output = ()> + use<T> {
+        stream_each(
+            values,
+            move |value, to| {
+                to.write_all(&SavedCopyHeader { version: VERSION }.encode_to_vec())?;
+                write(value, to)
+            },
+            state_dir.join(self.file),
+            self.content,
+        )
+    }
+}
+
+fn decode<M: Message + Default>(bytes: &[u8]) -> Result<M, Flaw> {
+    let SavedCopyHeader { version } = Message::decode(bytes).map_err(Flaw::Damaged)?;
+    if version > VERSION {
+        return Err(Flaw::Newer { version });
+    }
+    M::decode(bytes).map_err(Flaw::Damaged)
+}
+
+#[cfg(test)]
+mod tests {
+    use weir_proto::gate::v1::EndpointChanges;
+
+    use super::*;
+
+    const COPY: SavedCopy = SavedCopy {
+        file: "endpoints",
+        content: "the endpoints",
+        title: "the saved endpoints",
+    };
+    /// A service `app` with the endpoint `http://10.0.0.7:80`, as releases without versions save it.
+    const BARE: &[u8] = b"\x0a\x1b\x0a\x03app\x12\x14\x0a\x12\x0a\x04http\x12\x0810.0.0.7\x18\x50";
+
+    fn with_version(version: u8) -> Vec<u8> {
+        [&[0xc0, 0x3e, version], BARE].concat()
+    }
+
+    #[tokio::test]
+    async fn releases_with_and_without_versions_read_each_others_copies() {
+        let directory = tempfile::tempdir().unwrap();
+        let state_dir = directory.path();
+        assert_eq!(COPY.read::<EndpointChanges>(state_dir), None);
+        fs::write(state_dir.join(COPY.file), BARE).unwrap();
+        let message: EndpointChanges = COPY.read(state_dir).unwrap();
+        assert_eq!(message.services["app"].endpoints[0].address, "10.0.0.7");
+
+        let (_, mut values) = watch::channel(message.encode_to_vec());
+        values.mark_changed();
+        COPY.save_each(state_dir, values, |bytes, to| to.write_all(bytes))
+            .await;
+        let saved = fs::read(state_dir.join(COPY.file)).unwrap();
+        assert_eq!(saved, with_version(1));
+        assert_eq!(EndpointChanges::decode(&*saved).unwrap(), message);
+        assert_eq!(COPY.read(state_dir), Some(message));
+    }
+
+    #[test]
+    fn a_copy_of_a_newer_version_is_not_used() {
+        assert_eq!(
+            decode::<EndpointChanges>(&with_version(2)),
+            Err(Flaw::Newer { version: 2 })
+        );
+    }
+
+    #[test]
+    fn a_copy_that_is_cut_short_gives_no_part_of_a_service() {
+        let whole = with_version(1);
+        for length in 0..whole.len() {
+            let read = decode::<EndpointChanges>(&whole[..length]);
+            assert!(read.unwrap_or_default().services.is_empty(), "{length}");
+        }
+    }
+}
