@@ -28,10 +28,6 @@ impl Billing {
         steps: impl Iterator<Item = &'a Step>,
         subject: &Subject<'_>,
     ) -> Self {
-        let mut limits = limits.filter(|one| one.rule.tariff.is_some()).peekable();
-        if limits.peek().is_none() {
-            return Self::default();
-        }
         let metered = steps
             .flat_map(|step| &step.items)
             .filter(|item| item.meter.is_some());

@@ -16,7 +16,7 @@ pub(crate) async fn run(hub: Arc<Hub>, max_keys: usize) {
     let mut logged = 0;
     loop {
         sleep(TICK).await;
-        let refused = hub.statistics().keys_refused - logged;
+        let refused = hub.keys_refused() - logged;
         if refused > 0 {
             warn!(
                 refused,

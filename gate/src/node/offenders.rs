@@ -40,11 +40,7 @@ pub async fn report(socket: PathBuf, trusted_proxies: Vec<Prefix>, gateway: Gate
 fn overlaps(offender: &Offender, prefixes: &[Prefix]) -> bool {
     let length = if offender.address.is_ipv4() { 32 } else { 64 };
     let own = Prefix::containing(offender.address, length);
-    own.is_none_or(|own| {
-        prefixes
-            .iter()
-            .any(|prefix| prefix.contains(own) || own.contains(*prefix))
-    })
+    own.is_none_or(|own| prefixes.iter().any(|prefix| prefix.overlaps(own)))
 }
 
 async fn send(socket: &Path, offenders: Vec<Offender>) -> Result<(), tonic::Status> {

@@ -213,13 +213,6 @@ impl<'a> Terms<'a> {
             .filter(move |one| one.lasts_at(self.now_ms))
     }
 
-    /// Returns the override with a [`Setting::subject`].
-    #[must_use]
-    #[inline]
-    pub fn find(self, subject: &str) -> Option<&'a Override> {
-        self.lasting().find(|one| one.setting.subject() == subject)
-    }
-
     /// Returns true if the customer is suspended.
     #[must_use]
     #[inline]
@@ -238,15 +231,17 @@ impl<'a> Terms<'a> {
         })
     }
 
-    /// Returns the override that applies to a limit, with its numbers.
+    /// Returns the numbers of the override that applies to a limit, if any; `Some(None)` if they are unlimited.
     #[must_use]
     #[inline]
-    pub fn of_limit(self, limit: &RequestLimit) -> Option<(&'a Override, Option<Allowance>)> {
-        let found = self.find(&limit.name)?;
+    pub fn of_limit(self, limit: &RequestLimit) -> Option<Option<Allowance>> {
+        let found = self
+            .lasting()
+            .find(|one| one.setting.subject() == limit.name)?;
         let Setting::Limit(_, numbers) = found.setting else {
             return None;
         };
-        Some((found, numbers.in_limit(limit).ok()?))
+        numbers.in_limit(limit).ok()
     }
 
     /// Returns the customer's numbers in a limit, given the plan that applies; `None` if they are unlimited.
@@ -254,6 +249,6 @@ impl<'a> Terms<'a> {
     #[inline]
     pub fn allowance(self, limit: &RequestLimit, plan: Option<&str>) -> Option<Allowance> {
         self.of_limit(limit)
-            .map_or_else(|| limit.allowance_for(plan), |(_, own)| own)
+            .unwrap_or_else(|| limit.allowance_for(plan))
     }
 }

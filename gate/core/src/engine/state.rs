@@ -407,6 +407,12 @@ impl Engine {
         }
     }
 
+    /// Returns [`Statistics::keys_refused`], also while partitions are detached.
+    #[must_use]
+    pub const fn keys_refused(&self) -> u64 {
+        self.statistics.keys_refused
+    }
+
     /// Checks the bounds of memory.
     ///
     /// # Panics

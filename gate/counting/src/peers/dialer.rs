@@ -119,7 +119,7 @@ impl Dialer {
     async fn dial_all(&mut self, targets: BTreeMap<SocketAddr, Option<GateId>>) {
         let dials = targets
             .iter()
-            .map(|(&address, &expected)| self.dial(address, expected));
+            .map(|(&address, &expected)| self.links.dial(address, expected, None, &self.security));
         let results = join_all(dials).await;
         let present = self.links.hub().members();
         for ((address, expected), result) in targets.into_iter().zip(results) {
@@ -136,10 +136,5 @@ impl Dialer {
         let (hub, attempts) = (self.links.hub(), self.results.get(address));
         let member = attempts.and_then(|attempts| attempts.member);
         member.is_some_and(|member| member == hub.me() || hub.is_linked(member))
-    }
-
-    async fn dial(&self, address: SocketAddr, expected: Option<GateId>) -> Result<GateId, String> {
-        let links = self.links.expecting(expected);
-        links.dial(address, None, &self.security).await
     }
 }

@@ -25,6 +25,8 @@ use super::{partitions::Partitions, round_trip::RoundTrip, wire};
 use crate::PerLimit;
 pub(crate) use crate::clock::now;
 
+/// Maximum time that a starting server waits for the rows of the servers that it has reached.
+pub(super) const JOIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time after which the levels of a silent server no longer count.
 const MAX_LEVEL_AGE: Duration = Duration::from_secs(1);
 
@@ -195,6 +197,10 @@ impl Hub {
         self.with_engine(|engine, now| engine.statistics(now))
     }
 
+    pub(crate) fn keys_refused(&self) -> u64 {
+        self.lock().engine.keys_refused()
+    }
+
     pub(crate) fn room(&self, charge: &Charge) -> Room {
         self.lock().engine.room(charge)
     }
@@ -212,6 +218,14 @@ impl Hub {
     /// Calls the engine, and carries out its outputs.
     pub(crate) fn with_engine<T>(&self, call: impl FnOnce(&mut Engine, Time) -> T) -> T {
         self.change(|state, now| call(&mut state.engine, now))
+    }
+
+    /// Waits until these servers have sent their rows, for at most [`JOIN_TIMEOUT`].
+    pub(super) async fn wait_for_rows(&self, members: &[GateId]) {
+        self.wait_until(JOIN_TIMEOUT, |engine, _| {
+            members.iter().all(|&member| engine.has_rows_of(member))
+        })
+        .await;
     }
 
     /// Returns false if the condition does not hold in time.

@@ -92,8 +92,6 @@ pub(crate) struct Links {
     max_silence: Duration,
     /// The address of a listed server's own port.
     listening: Option<SocketAddr>,
-    /// The only server to which this value opens a link.
-    expected: Option<GateId>,
 }
 
 impl Links {
@@ -104,21 +102,12 @@ impl Links {
             greeting,
             max_silence,
             listening: None,
-            expected: None,
         }
     }
 
     /// Returns links on which this server names its address, so that the others can pass it on.
     pub(super) fn listening_on(self, listening: Option<SocketAddr>) -> Self {
         Self { listening, ..self }
-    }
-
-    /// Returns links that open only to this server, if one is given. Its address may belong to a stranger by now.
-    pub(super) fn expecting(&self, expected: Option<GateId>) -> Self {
-        Self {
-            expected,
-            ..self.clone()
-        }
     }
 
     pub(super) fn hub(&self) -> &Hub {
@@ -156,10 +145,12 @@ impl Links {
     }
 
     /// Opens a link. Returns the member at the address, which may be this server, or the reason of a
-    /// failure. With TLS, only the gate of `host` is accepted.
+    /// failure. With TLS, only the gate of `host` is accepted. With `member` only that server is, since its address
+    /// may belong to a stranger by now.
     pub(super) async fn dial(
         &self,
         address: SocketAddr,
+        member: Option<GateId>,
         host: Option<NodeId>,
         security: &Security,
     ) -> Result<GateId, String> {
@@ -171,6 +162,7 @@ impl Links {
         let certified = host.filter(|_| security.is_authenticated());
         self.open(
             connect,
+            member,
             certified,
             Way {
                 address: Some(address),
@@ -198,6 +190,7 @@ impl Links {
         let certified = security.is_authenticated().then_some(gate.node);
         self.open(
             connect,
+            None,
             certified,
             Way {
                 address: Some(gate.address),
@@ -218,6 +211,7 @@ impl Links {
         self.open(
             connect,
             None,
+            None,
             Way {
                 address: None,
                 is_tunnelled: false,
@@ -229,10 +223,11 @@ impl Links {
     async fn open(
         &self,
         connect: impl Future<Output = Result<Channel, String>>,
+        expected: Option<GateId>,
         certified: Option<NodeId>,
         way: Way,
     ) -> Result<GateId, String> {
-        let (frames, outbound) = self.outbound(way);
+        let (frames, outbound) = self.outbound(way, expected);
         let opened = async {
             let client = PeersClient::new(connect.await?);
             let mut client = client.max_decoding_message_size(MAX_MESSAGE_BYTES);
@@ -245,7 +240,7 @@ impl Links {
         let opened = timeout(DIAL_TIMEOUT, opened).await;
         let (mut partner, inbound) =
             opened.map_err(|_| format!("no answer within {DIAL_TIMEOUT:?}"))??;
-        if self.expected.is_some_and(|member| member != partner.member) {
+        if expected.is_some_and(|member| member != partner.member) {
             return Err(OTHER_SERVER.to_owned());
         }
         partner.address = way.address;
@@ -254,7 +249,11 @@ impl Links {
     }
 
     /// Returns the queue of a new link, with this server's greeting in it.
-    fn outbound(&self, way: Way) -> (mpsc::Sender<Frame>, ReceiverStream<Frame>) {
+    fn outbound(
+        &self,
+        way: Way,
+        expected: Option<GateId>,
+    ) -> (mpsc::Sender<Frame>, ReceiverStream<Frame>) {
         let (frames, queue) = mpsc::channel(MAX_QUEUED_FRAMES);
         let kind = Some(Kind::Hello(Hello {
             member: self.greeting.number,
@@ -265,7 +264,7 @@ impl Links {
                 .listening
                 .map(|address| address.to_string())
                 .unwrap_or_default(),
-            expected: self.expected.map(|member| member.0),
+            expected: expected.map(|member| member.0),
         }));
         // The new queue has room.
         let _ = frames.try_send(Frame { kind });
@@ -402,7 +401,7 @@ impl Peers for Links {
             address,
             is_tunnelled,
         };
-        let (frames, outbound) = self.outbound(way);
+        let (frames, outbound) = self.outbound(way, None);
         tokio::spawn(self.clone().run(partner, way, frames, inbound));
         Ok(Response::new(outbound.map(Ok)))
     }

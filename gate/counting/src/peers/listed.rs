@@ -14,13 +14,11 @@ use weir_tls::Security;
 use super::{
     addresses::{self, Names},
     dialer::Dialer,
-    hub::Hub,
+    hub::{Hub, JOIN_TIMEOUT},
     link::Links,
 };
 use crate::settings::{Settings, StartError};
 
-/// Maximum time that a starting server waits for the rows of the servers that it has reached.
-const JOIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum time that a server without a link waits for others that its list lacks. They dial it once a second.
 const CALLER_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// The time in which an earlier process that shares the listener has to accept this one's link.
@@ -56,16 +54,8 @@ pub(crate) async fn join(
     let accepting = tasks.spawn(links.clone().serve(listener, security));
     let begun = Instant::now();
     dialer.dial_missing(&listed).await;
-    let mut has_warned = false;
-    while is_restarting && begun.elapsed() < time_to_wait(&dialer, &listed, links.hub()) {
-        if begun.elapsed() > JOIN_TIMEOUT && !std::mem::replace(&mut has_warned, true) {
-            warn!(
-                "the list of peers leads to no server, not even to this one; waiting up to {STALE_LIST_TIMEOUT:?} for the counters of the others"
-            );
-        }
-        sleep(TICK).await;
-        listed = names.resolve().await;
-        dialer.dial_missing(&listed).await;
+    if is_restarting {
+        listed = wait_for_listed(&mut dialer, &mut names, listed, links.hub(), begun).await;
     }
     let time_left = CALLER_TIMEOUT.saturating_sub(begun.elapsed());
     links
@@ -77,6 +67,28 @@ pub(crate) async fn join(
     wait_for_rows(&dialer, links.hub()).await;
     tasks.spawn(dialer.run(names, listed));
     Ok(accepting)
+}
+
+/// Resolves and dials again, until a restarting server has reached all listed ones or gives up. Returns the last list.
+async fn wait_for_listed(
+    dialer: &mut Dialer,
+    names: &mut Names,
+    mut listed: Vec<SocketAddr>,
+    hub: &Hub,
+    begun: Instant,
+) -> Vec<SocketAddr> {
+    let mut has_warned = false;
+    while begun.elapsed() < time_to_wait(dialer, &listed, hub) {
+        if begun.elapsed() > JOIN_TIMEOUT && !std::mem::replace(&mut has_warned, true) {
+            warn!(
+                "the list of peers leads to no server, not even to this one; waiting up to {STALE_LIST_TIMEOUT:?} for the counters of the others"
+            );
+        }
+        sleep(TICK).await;
+        listed = names.resolve().await;
+        dialer.dial_missing(&listed).await;
+    }
+    listed
 }
 
 /// Returns the time for which a restarting server tries to reach more servers than it has.
@@ -98,8 +110,5 @@ async fn wait_for_rows(dialer: &Dialer, hub: &Hub) {
         .into_keys()
         .filter(|&member| hub.is_linked(member));
     let members: Vec<_> = dialer.members().chain(linked).collect();
-    hub.wait_until(JOIN_TIMEOUT, |engine, _| {
-        members.iter().all(|&member| engine.has_rows_of(member))
-    })
-    .await;
+    hub.wait_for_rows(&members).await;
 }

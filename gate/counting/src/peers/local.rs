@@ -23,8 +23,6 @@ use weir_system::durable;
 use super::link::Links;
 
 const PREFIX: &str = "socket-";
-/// Maximum time that a starting process waits for the rows of the processes that it has reached.
-const JOIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time between two looks for processes without a link.
 const REDIAL_PERIOD: Duration = Duration::from_secs(1);
 
@@ -49,10 +47,7 @@ pub(crate) async fn join(
     let listening =
         listener.map(|listener| drop(tasks.spawn(sockets.links.clone().serve_locally(listener))));
     let reached = sockets.dial_missing().await;
-    let has_rows = sockets.links.hub().wait_until(JOIN_TIMEOUT, |engine, _| {
-        reached.iter().all(|&member| engine.has_rows_of(member))
-    });
-    has_rows.await;
+    sockets.links.hub().wait_for_rows(&reached).await;
     tasks.spawn(async move {
         loop {
             sleep(REDIAL_PERIOD).await;

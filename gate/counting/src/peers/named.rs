@@ -58,7 +58,7 @@ async fn keep(links: Links, security: Security, socket: PathBuf, gate: Gate) {
             debug!(address = %gate.address, reason, "cannot reach a gate through the nodes");
         }
         let failure = links
-            .dial(gate.address, Some(gate.node), &security)
+            .dial(gate.address, None, Some(gate.node), &security)
             .await
             .err();
         // The first attempt often meets a gate that has just stopped.

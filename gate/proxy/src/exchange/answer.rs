@@ -101,13 +101,12 @@ impl Answer {
     pub(crate) fn take_whole(&mut self) -> Option<Bytes> {
         let exchange = self.exchange.as_mut()?;
         let bytes = match &mut self.content {
-            Content::Own(bytes) => std::mem::take(bytes),
+            Content::Own(bytes) => take_own(bytes, exchange),
             Content::Service(body, _) => body
                 .take_whole()
-                .inspect(|bytes| exchange.pass.read_answer(bytes))?,
+                .inspect(|data| count_data(data, exchange))?,
             Content::CutOff(..) | Content::Tunnel(..) => return None,
         };
-        exchange.bytes = bytes.len() as u64;
         self.complete();
         Some(bytes)
     }
@@ -169,11 +168,22 @@ fn blame(error: Incomplete, exchange: &mut Exchange, lease: &mut Lease) -> Cause
     }
 }
 
-/// Counts a part of a service's body.
+/// Takes and counts the body of the gate's own response.
+fn take_own(body: &mut Bytes, exchange: &mut Exchange) -> Bytes {
+    exchange.bytes = body.len() as u64;
+    std::mem::take(body)
+}
+
+/// Counts bytes of a service's body, for the log and for limits with a cost.
+fn count_data(data: &Bytes, exchange: &mut Exchange) {
+    exchange.bytes += data.len() as u64;
+    exchange.pass.read_answer(data);
+}
+
+/// Counts a frame of a service's body.
 fn count(frame: &Frame<Bytes>, exchange: &mut Exchange, lease: &mut Lease) {
     if let Some(data) = frame.data_ref() {
-        exchange.bytes += data.len() as u64;
-        exchange.pass.read_answer(data);
+        count_data(data, exchange);
     } else if let Some(trailers) = frame
         .trailers_ref()
         .filter(|trailers| has_grpc_error(trailers))
@@ -199,8 +209,7 @@ impl Body for Answer {
             (Content::Service(body, lease), Some(exchange)) => (body, lease, exchange),
             (Content::CutOff(_, error), _) => return Poll::Ready(Some(Err(*error))),
             (Content::Own(bytes), Some(exchange)) if !bytes.is_empty() => {
-                exchange.bytes = bytes.len() as u64;
-                return Poll::Ready(Some(Ok(Frame::data(std::mem::take(bytes)))));
+                return Poll::Ready(Some(Ok(Frame::data(take_own(bytes, exchange)))));
             }
             _ => return Poll::Ready(None),
         };

@@ -122,12 +122,12 @@ impl Explanation {
             .rules
             .preview(index, client, head, &body, assumed, arms);
         let mut admission = preview.await;
+        if found.as_ref().is_ok_and(|plan| plan.is_exempt(policy)) {
+            admission.limits.clear();
+            admission.refusal = policy.rules.refuse_banned(client).err();
+        }
         if let Ok(Plan::Preflight(rules)) = found {
             found = cors::preflight(rules, &headers).and(found);
-            if policy.requests.version.defaults().exempts_preflights {
-                admission.limits.clear();
-                admission.refusal = policy.rules.refuse_banned(client).err();
-            }
         }
         let route: Option<&Route> = index.map(|index| &policy.requests.routes[index]);
         let route = enrolment.route().map(|route| &**route).or(route);

@@ -2,7 +2,6 @@
 
 use std::{error::Error, iter::once};
 
-use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 use weir_model::requests::{Location, Scheme};
 
@@ -25,10 +24,10 @@ pub(super) struct Dialer {
 pub(super) async fn open(
     target: &Target,
     is_http2: bool,
-) -> Result<TokioIo<Box<dyn Transport>>, ConnectError> {
+) -> Result<Box<dyn Transport>, ConnectError> {
     let Dialer { tls, sockets } = &*target.dialer;
     let server = match &target.endpoint.location {
-        Location::Socket(path) => return Ok(TokioIo::new(Box::new(sockets.connect(path).await?))),
+        Location::Socket(path) => return Ok(Box::new(sockets.connect(path).await?)),
         Location::Network(server) => server,
     };
     let socket = match target.endpoint.address {
@@ -39,9 +38,9 @@ pub(super) async fn open(
         None => weir_tls::dial(&server.host, server.port).await?,
     };
     let socket = Socket::new(socket);
-    Ok(TokioIo::new(if server.scheme == Scheme::Https {
+    Ok(if server.scheme == Scheme::Https {
         Box::new(tls.secure(socket, &server.host, is_http2).await?)
     } else {
         Box::new(socket)
-    }))
+    })
 }

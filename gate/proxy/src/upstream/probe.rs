@@ -7,7 +7,7 @@ use hyper::{
     body::Incoming,
     client::conn::{http1, http2},
 };
-use hyper_util::rt::TokioExecutor;
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::Message as _;
 use tokio::task::JoinSet;
 use weir_model::requests::{HealthCheck, Location, Probe, Scheme};
@@ -29,7 +29,7 @@ const UNCOMPRESSED: u8 = 0;
 pub(super) async fn probe(target: &Target, check: &HealthCheck) -> Result<(), ConnectError> {
     let is_http2 = matches!(check.probe, Probe::Grpc(_)) || target.uses_http2(false);
     let request = request(target, check, is_http2)?;
-    let transport = open(target, is_http2).await?;
+    let transport = TokioIo::new(open(target, is_http2).await?);
     // Dropping the set closes the connection.
     let mut tasks = JoinSet::new();
     let response = if is_http2 {

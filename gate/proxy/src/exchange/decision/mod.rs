@@ -126,11 +126,10 @@ pub(super) async fn admit(
     forwarder: Forwarder<'_>,
 ) -> Result<Admitted, ErrorResponse> {
     let plan = plan::plan(policy, host, head, &mut exchange.route);
-    let is_preflight = matches!(plan, Ok(Plan::Preflight(_)));
-    if is_preflight {
+    if matches!(plan, Ok(Plan::Preflight(_))) {
         exchange.log_flag("is_preflight");
     }
-    if is_preflight && policy.requests.version.defaults().exempts_preflights {
+    if plan.as_ref().is_ok_and(|plan| plan.is_exempt(policy)) {
         policy.rules.refuse_banned(exchange.address)?;
         preflights::count(exchange.address, exchange.begun)?;
     } else {

@@ -27,6 +27,11 @@ pub(crate) enum Plan<'a> {
 }
 
 impl Plan<'_> {
+    /// Returns true if only bans apply to the request, and no limits.
+    pub(crate) fn is_exempt(&self, policy: &Policy) -> bool {
+        matches!(self, Self::Preflight(_)) && policy.requests.version.defaults().exempts_preflights
+    }
+
     /// Returns the route whose authentication and limits apply.
     pub(crate) const fn route(&self) -> Option<usize> {
         match self {

@@ -73,7 +73,7 @@ pub(crate) struct Http2 {
 impl Http2 {
     pub(crate) async fn connect(target: &Target, backlog: &Rc<Backlog>) -> Result<Self, NoLink> {
         let connected = logged(target, async {
-            Self::start(open(target, true).await?.into_inner(), backlog).await
+            Self::start(open(target, true).await?, backlog).await
         });
         connected.await
     }

@@ -77,7 +77,7 @@ impl Driver {
 impl Http1 {
     pub(crate) async fn connect(target: &Target, backlog: &Rc<Backlog>) -> Result<Self, NoLink> {
         let connected = logged(target, async {
-            let transport = ReadToEnd::new(open(target, false).await?.into_inner());
+            let transport = ReadToEnd::new(open(target, false).await?);
             let (transport, wire) = lending::share(transport, Allowance::new(&backlog.budget));
             let (sender, connection) = Builder::new()
                 .max_header_size(MAX_HEAD_BYTES as usize)
