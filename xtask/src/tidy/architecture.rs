@@ -67,8 +67,7 @@ weir-other-object: weir-bpf-builder
 weir-other-loader: weir-model weir-other-abi weir-other-bucket weir-other-object
 ";
 
-/// Pure packages, which take time as an argument and perform no I/O. `weir-known` is pure and `no_std` too, but
-/// needs atomic operations that the bare target lacks.
+/// Pure packages, which take time as an argument and perform no I/O.
 const PURE: [&str; 8] = [
     "weir-model",
     "weir-bucket",
@@ -79,6 +78,11 @@ const PURE: [&str; 8] = [
     "weir-gate-core",
     "weir-routing",
 ];
+/// Pure packages that need atomic operations, which the target of kernel programs lacks.
+const PURE_WITH_ATOMICS: [&str; 1] = ["weir-known"];
+/// An option of the compiler that gives `std` a path without a file, so that any crate that links it fails. With
+/// `--target`, Cargo does not pass it to macros and build scripts.
+const WITHOUT_STD: &str = "--extern=std=pure-crates-must-not-use-std";
 /// Debian's compiler, which has the core library of a target without an operating system.
 const BARE_COMPILER: &str = "/usr/bin/rustc";
 
@@ -108,26 +112,31 @@ pub(super) fn check_edges(metadata: &Value) -> Finding {
     (packages.len(), problems)
 }
 
-/// Compiles each pure crate for a target without `std` and operating system.
+/// Compiles each pure crate and its dependencies without `std`, if possible for a target without an operating system.
 pub(super) fn check_builds_without_std() -> Finding {
     if !Path::new(BARE_COMPILER).exists() {
         let problem = format!("no {BARE_COMPILER}: `cargo xtask setup` installs it");
         return (0, vec![problem]);
     }
-    let problem = |package| {
+    let problem = |(package, target)| {
         // A separate target directory, since another compiler would make cargo rebuild everything.
-        let mut cargo = shell::cargo(
-            "check --quiet --no-default-features --target bpfel-unknown-none --target-dir target/bare",
-        );
+        let mut cargo =
+            shell::cargo("check --quiet --no-default-features --target-dir target/bare");
         cargo
-            .args(["--package", package])
+            .args(["--package", package, "--target", target])
+            .env("CARGO_ENCODED_RUSTFLAGS", WITHOUT_STD)
             .env("CARGO_BUILD_BUILD_DIR", shell::root().join("target/bare"))
             .env("RUSTC", BARE_COMPILER)
             .env_remove("RUSTUP_TOOLCHAIN");
         let error = shell::output(&mut cargo).err()?;
         Some(format!("{package} does not build without std: {error:#}"))
     };
-    (PURE.len(), PURE.into_iter().filter_map(problem).collect())
+    let mut builds = Vec::from(PURE.map(|package| (package, "bpfel-unknown-none")));
+    builds.extend(PURE_WITH_ATOMICS.map(|package| (package, "host-tuple")));
+    (
+        builds.len(),
+        builds.into_iter().filter_map(problem).collect(),
+    )
 }
 
 #[cfg(test)]
