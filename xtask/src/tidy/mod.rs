@@ -3,6 +3,7 @@
 //! Each check is a pure function, so tests can pass it invalid input.
 
 mod architecture;
+mod crates;
 mod documents;
 mod features;
 mod files;
@@ -11,8 +12,8 @@ mod text;
 
 use anyhow::Result;
 
-use self::files::Files;
 pub(crate) use self::test_programs::begins_test;
+use self::{crates::Crates, files::Files};
 use crate::{metadata, output, tally::Tally};
 
 /// Number of checked items, and a line for each problem.
@@ -29,10 +30,16 @@ pub(crate) fn run() -> Result<bool> {
 pub(crate) fn tally() -> Result<Tally> {
     let files = Files::tracked()?;
     let metadata = metadata::read()?;
+    let crates = Crates::read(&metadata, &files);
     let mut checks: Vec<(&str, Finding)> = vec![
         (
             "dependencies follow the architecture",
             architecture::check_edges(&metadata),
+        ),
+        ("top-level modules form no circle", crates.check_circles()),
+        (
+            "crates without unsafe code forbid it",
+            crates.check_unsafe(),
         ),
         (
             "pure crates build without std",
