@@ -1,7 +1,7 @@
 //! Certificates and keys from files that may be rotated.
 
 use std::{
-    fmt, fs, io,
+    fmt, fs,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     sync::Arc,
@@ -11,17 +11,19 @@ use rustls::{
     ClientConfig, RootCertStore, ServerConfig,
     client::{Resumption, verify_server_cert_signed_by_trust_anchor},
     crypto::{CryptoProvider, aws_lc_rs},
-    pki_types::{CertificateDer, PrivateKeyDer, UnixTime, pem::PemObject as _},
+    pki_types::{CertificateDer, PrivateKeyDer, UnixTime},
     server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier},
     version::TLS13,
 };
-use thiserror::Error;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tracing::warn;
 
 use crate::{
-    WatchedFiles, explain,
-    identity::{Expected, Identity, IdentityError},
+    WatchedFiles,
+    error::TlsError,
+    explain,
+    identity::{Expected, Identity},
+    pem::{certificates, key},
     verify::NodeVerifier,
 };
 
@@ -42,79 +44,6 @@ pub struct TlsFiles {
     pub certificate: PathBuf,
     /// Its key.
     pub key: PathBuf,
-}
-
-/// The reason why a file cannot be used.
-#[derive(Debug, Error)]
-pub enum TlsError {
-    /// The file cannot be read.
-    #[error("{path}: {source}")]
-    Unreadable {
-        /// The file.
-        path: PathBuf,
-        /// The system's error.
-        source: io::Error,
-    },
-    /// The error of another reader, which names the file.
-    #[error(transparent)]
-    Reader(io::Error),
-    /// The file lacks the expected content.
-    #[error("{path} has no {expected} as PEM")]
-    Missing {
-        /// The file.
-        path: PathBuf,
-        /// The missing content.
-        expected: &'static str,
-    },
-    /// The certificate names no identity of Weir.
-    #[error("{path} cannot be used: {source}")]
-    Identity {
-        /// The file.
-        path: PathBuf,
-        /// The error in the certificate.
-        source: IdentityError,
-    },
-    /// Certificate and key do not match.
-    #[error("{certificate} and {key} cannot be used: {source}")]
-    KeyMismatch {
-        /// The certificate's file.
-        certificate: PathBuf,
-        /// The key's file.
-        key: PathBuf,
-        /// The error of the TLS library.
-        source: rustls::Error,
-    },
-    /// The new certificate of a rotation names another identity.
-    #[error("{path} is a certificate for {found:?}, expected one for {expected:?}")]
-    ChangedIdentity {
-        /// The file.
-        path: PathBuf,
-        /// The identity in the new certificate.
-        found: Identity,
-        /// The identity in the previous certificate.
-        expected: Identity,
-    },
-    /// A secret is missing, or too short to be safe.
-    #[error("{path}: the secret in its first line has {found} bytes, expected at least {least}")]
-    ShortSecret {
-        /// The file.
-        path: PathBuf,
-        /// The length of its first line.
-        found: usize,
-        /// The minimum length.
-        least: usize,
-    },
-    /// The file of a secret has another encoding, or random bytes.
-    #[error("{0}: the secret in its first line is not text in UTF-8")]
-    SecretEncoding(PathBuf),
-    /// The file is not a valid authority.
-    #[error("{path} is not a certificate authority: {reason}")]
-    Authority {
-        /// The file.
-        path: PathBuf,
-        /// The reason.
-        reason: String,
-    },
 }
 
 /// The trusted authority and this process's own certificate. Clones share reloaded files. Keys are
@@ -350,32 +279,6 @@ impl Loaded {
         client.resumption = Resumption::disabled();
         client.enable_sni = false;
         Ok(TlsConnector::from(Arc::new(client)))
-    }
-}
-
-pub(crate) fn key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
-    PrivateKeyDer::from_pem_slice(&read(path)?).map_err(|_| TlsError::Missing {
-        path: path.to_owned(),
-        expected: "private key",
-    })
-}
-
-pub(crate) fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
-    fs::read(path).map_err(|source| TlsError::Unreadable {
-        path: path.to_owned(),
-        source,
-    })
-}
-
-pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let text = read(path)?;
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
-    match found {
-        Ok(found) if !found.is_empty() => Ok(found),
-        _ => Err(TlsError::Missing {
-            path: path.to_owned(),
-            expected: "certificate",
-        }),
     }
 }
 

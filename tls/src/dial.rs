@@ -1,15 +1,14 @@
 //! Connections by host name. Each address of the name gets its own attempt.
 
-use std::{collections::BTreeMap, io, net::SocketAddr, time::Duration};
+use std::{io, net::SocketAddr, time::Duration};
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
-use thiserror::Error;
 use tokio::{
     net::{TcpStream, lookup_host},
     time::{Instant, sleep_until, timeout},
 };
 
-use crate::refusal::explain_io;
+use crate::refusal::DialError;
 
 /// Time after which the next address is tried in parallel. Hosts in other regions answer faster.
 const NEXT_ADDRESS: Duration = Duration::from_millis(250);
@@ -17,46 +16,6 @@ const NEXT_ADDRESS: Duration = Duration::from_millis(250);
 const ADDRESS_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of addresses of a name that are tried.
 const ADDRESSES_MAX: usize = 16;
-
-/// The reason of a failed connection.
-#[derive(Debug, Error)]
-pub enum DialError {
-    /// The name has no address.
-    #[error("unknown host {host}: {source}; correct the name, or check this host's name servers")]
-    UnknownHost {
-        /// The name.
-        host: String,
-        /// The resolver's answer.
-        source: io::Error,
-    },
-    /// None of its addresses accepts a connection.
-    #[error("{}", of_addresses(.0))]
-    Unreachable(Vec<(SocketAddr, io::Error)>),
-}
-
-impl From<DialError> for io::Error {
-    fn from(error: DialError) -> Self {
-        let kind = match &error {
-            DialError::UnknownHost { .. } => io::ErrorKind::AddrNotAvailable,
-            DialError::Unreachable(all) => {
-                all.first().map_or(io::ErrorKind::Other, |(_, e)| e.kind())
-            }
-        };
-        Self::new(kind, error)
-    }
-}
-
-/// Formats the failures in the order of the addresses, since resolvers rotate theirs.
-fn of_addresses(failures: &[(SocketAddr, io::Error)]) -> String {
-    let each = failures
-        .iter()
-        .map(|(address, error)| (address, explain_io(error)));
-    let each: BTreeMap<_, _> = each.collect();
-    let each = each
-        .iter()
-        .map(|(address, reason)| format!("{address}: {reason}"));
-    each.collect::<Vec<_>>().join("; ")
-}
 
 /// Connects to the first address of a host that answers.
 ///

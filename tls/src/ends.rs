@@ -9,7 +9,7 @@ use std::{
 
 use weir_model::exposition::{Exposition, Kind};
 
-use crate::{credentials::certificates, subject::end_s};
+use crate::{pem::certificates, subject::end_s};
 
 /// The ends for one use, in seconds since 1970.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -12,11 +12,13 @@ mod connect;
 mod credentials;
 mod dial;
 mod ends;
+mod error;
 mod identity;
 #[cfg(feature = "issue")]
 pub mod issue;
 mod named;
 mod named_clients;
+mod pem;
 mod private;
 mod refusal;
 mod refusal_log;
@@ -32,14 +34,15 @@ pub use accept::{
     MAX_HANDSHAKES_PER_ADDRESS, Peer, accept,
 };
 pub use connect::{connect, connect_over};
-pub use credentials::{Credentials, TlsError, TlsFiles};
-pub use dial::{DialError, dial, dial_addresses, first_of};
+pub use credentials::{Credentials, TlsFiles};
+pub use dial::{dial, dial_addresses, first_of};
 pub use ends::{certificate_ends, earliest_certificate_end, write_certificate_ends};
+pub use error::TlsError;
 pub use identity::{Expected, Identity, IdentityError, Role};
 pub use named::{NamedServerFiles, NamedServers, is_certifiable};
 pub use named_clients::{NamedClientFiles, NamedClients};
 pub use private::PrivateLink;
-pub use refusal::explain;
+pub use refusal::{DialError, explain};
 pub use rotation::{FILE_CHECK_INTERVAL, WatchedFiles};
 pub use secret::SecretFile;
 pub use sites::Sites;

@@ -17,7 +17,8 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 
 use crate::{
     TlsError, WatchedFiles,
-    credentials::{ALPN, certificates, key, read},
+    credentials::ALPN,
+    pem::{certificates, key, read},
 };
 
 /// PEM files for connections to such servers.

@@ -16,8 +16,9 @@ use tracing::warn;
 
 use crate::{
     TlsError, WatchedFiles,
-    credentials::{ALPN, certificates, key},
+    credentials::ALPN,
     named::authorities,
+    pem::{certificates, key},
     refusal_log::Refusals,
 };
 

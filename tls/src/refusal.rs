@@ -1,10 +1,48 @@
-//! Explanations of TLS errors, with the change that helps.
+//! Explanations of failed connections, with the change that helps.
 
-use std::{error::Error as StdError, io};
+use std::{collections::BTreeMap, error::Error as StdError, io, net::SocketAddr};
 
 use rustls::{AlertDescription, CertificateError, Error, pki_types::ServerName};
 
-use crate::DialError;
+/// The reason of a failed connection.
+#[derive(Debug, thiserror::Error)]
+pub enum DialError {
+    /// The name has no address.
+    #[error("unknown host {host}: {source}; correct the name, or check this host's name servers")]
+    UnknownHost {
+        /// The name.
+        host: String,
+        /// The resolver's answer.
+        source: io::Error,
+    },
+    /// None of its addresses accepts a connection.
+    #[error("{}", of_addresses(.0))]
+    Unreachable(Vec<(SocketAddr, io::Error)>),
+}
+
+impl From<DialError> for io::Error {
+    fn from(error: DialError) -> Self {
+        let kind = match &error {
+            DialError::UnknownHost { .. } => io::ErrorKind::AddrNotAvailable,
+            DialError::Unreachable(all) => {
+                all.first().map_or(io::ErrorKind::Other, |(_, e)| e.kind())
+            }
+        };
+        Self::new(kind, error)
+    }
+}
+
+/// Formats the failures in the order of the addresses, since resolvers rotate theirs.
+fn of_addresses(failures: &[(SocketAddr, io::Error)]) -> String {
+    let each = failures
+        .iter()
+        .map(|(address, error)| (address, explain_io(error)));
+    let each: BTreeMap<_, _> = each.collect();
+    let each = each
+        .iter()
+        .map(|(address, reason)| format!("{address}: {reason}"));
+    each.collect::<Vec<_>>().join("; ")
+}
 
 /// Explains a failed connection: the innermost cause, and the change that helps. The errors of
 /// transports only say that something failed.
@@ -32,7 +70,7 @@ pub fn explain(error: &(dyn StdError + 'static)) -> String {
 }
 
 /// Explains the system's error for a connection.
-pub(crate) fn explain_io(error: &io::Error) -> String {
+fn explain_io(error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::ConnectionRefused => {
             "the connection was refused: nothing listens there, or a firewall rejects it".to_owned()

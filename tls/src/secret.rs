@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use crate::{TlsError, WatchedFiles, credentials::read};
+use crate::{TlsError, WatchedFiles, pem::read};
 
 /// Written by some editors at the beginning of a file. No client sends it.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";

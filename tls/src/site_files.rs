@@ -9,7 +9,8 @@ use std::{
 use rustls::{crypto::aws_lc_rs, sign::CertifiedKey};
 
 use crate::{
-    credentials::{TlsError, certificates, key},
+    error::TlsError,
+    pem::{certificates, key},
     rotation::{Stamp, stamps},
 };
 

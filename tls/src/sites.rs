@@ -18,8 +18,9 @@ use tracing::{info, warn};
 use webpki::EndEntityCert;
 
 use crate::{
-    credentials::{ALPN, ALPN_HTTP, TlsError},
+    credentials::{ALPN, ALPN_HTTP},
     ends::{self, Ends},
+    error::TlsError,
     rotation::Stamp,
     site_files::SiteFiles,
     subject::{end_s, expiry},

@@ -1,0 +1,80 @@
+//! The errors of files with certificates, keys and secrets.
+
+use std::{io, path::PathBuf};
+
+use thiserror::Error;
+
+use crate::identity::{Identity, IdentityError};
+
+/// The reason why a file cannot be used.
+#[derive(Debug, Error)]
+pub enum TlsError {
+    /// The file cannot be read.
+    #[error("{path}: {source}")]
+    Unreadable {
+        /// The file.
+        path: PathBuf,
+        /// The system's error.
+        source: io::Error,
+    },
+    /// The error of another reader, which names the file.
+    #[error(transparent)]
+    Reader(io::Error),
+    /// The file lacks the expected content.
+    #[error("{path} has no {expected} as PEM")]
+    Missing {
+        /// The file.
+        path: PathBuf,
+        /// The missing content.
+        expected: &'static str,
+    },
+    /// The certificate names no identity of Weir.
+    #[error("{path} cannot be used: {source}")]
+    Identity {
+        /// The file.
+        path: PathBuf,
+        /// The error in the certificate.
+        source: IdentityError,
+    },
+    /// Certificate and key do not match.
+    #[error("{certificate} and {key} cannot be used: {source}")]
+    KeyMismatch {
+        /// The certificate's file.
+        certificate: PathBuf,
+        /// The key's file.
+        key: PathBuf,
+        /// The error of the TLS library.
+        source: rustls::Error,
+    },
+    /// The new certificate of a rotation names another identity.
+    #[error("{path} is a certificate for {found:?}, expected one for {expected:?}")]
+    ChangedIdentity {
+        /// The file.
+        path: PathBuf,
+        /// The identity in the new certificate.
+        found: Identity,
+        /// The identity in the previous certificate.
+        expected: Identity,
+    },
+    /// A secret is missing, or too short to be safe.
+    #[error("{path}: the secret in its first line has {found} bytes, expected at least {least}")]
+    ShortSecret {
+        /// The file.
+        path: PathBuf,
+        /// The length of its first line.
+        found: usize,
+        /// The minimum length.
+        least: usize,
+    },
+    /// The file of a secret has another encoding, or random bytes.
+    #[error("{0}: the secret in its first line is not text in UTF-8")]
+    SecretEncoding(PathBuf),
+    /// The file is not a valid authority.
+    #[error("{path} is not a certificate authority: {reason}")]
+    Authority {
+        /// The file.
+        path: PathBuf,
+        /// The reason.
+        reason: String,
+    },
+}
