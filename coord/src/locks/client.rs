@@ -11,14 +11,13 @@ use zookeeper_client::{Acls, Client, Error};
 
 use super::{
     failure::{LockFailure, SLOTS_MAX},
-    fences,
     held::Held,
     lock::{Lock, REVOKED, children},
     name::{Directories, LockName},
     places::{LockState, Place},
 };
 use crate::zookeeper::{
-    RETRY_PAUSE, Settings, is_definite_no, keep_session,
+    RETRY_PAUSE, Settings, fences, is_definite_no, keep_session,
     queue::{before, retried},
 };
 

@@ -6,11 +6,11 @@ use tokio::sync::watch;
 use weir_model::Nanos;
 use zookeeper_client::{Acls, Client, CreateMode, Error, MultiWriter, Stat};
 
-use super::{
+use super::name::{LockName, is_within, split};
+use crate::zookeeper::{
     fences::FenceBase,
-    name::{LockName, is_within, split},
+    queue::{fencing, retried},
 };
-use crate::zookeeper::queue::{fencing, retried};
 
 /// The data with which Curator asks a holder to let go.
 pub(super) const REVOKED: &[u8] = b"__REVOKE__";

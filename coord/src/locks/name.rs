@@ -5,20 +5,8 @@ use std::fmt::Write as _;
 use weir_model::NodeId;
 
 use super::failure::{LOCK_NAME_MAX, LockFailure};
+use crate::zookeeper::lock_znodes::{COMMANDS, DONE_JOBS, KEPT, NAMED, NOTES, SLOTS};
 
-/// Directories below the fleet's root: of locks, of their numbers of slots, of the records of kept slots, of
-/// the commands that use them, and of jobs that are done.
-const NAMED: &str = "named-locks";
-const SLOTS: &str = "lock-slots";
-const KEPT: &str = "kept-locks";
-const COMMANDS: &str = "kept-commands";
-pub(crate) const DONE_JOBS: &str = "done-jobs";
-/// The directory of the notes of holders.
-const NOTES: &str = "lock-notes";
-/// The znode with the base of all fences.
-pub(super) const FENCE_BASE: &str = "fence-base";
-/// The znodes that describe holders, which a backup leaves out.
-pub(crate) const HOLDER_ZNODES: [&str; 5] = [NAMED, KEPT, COMMANDS, NOTES, FENCE_BASE];
 /// The znodes of the servers themselves.
 const SERVERS: &str = "/zookeeper";
 

@@ -25,6 +25,7 @@ mod context;
 mod document_cache;
 mod election;
 mod event;
+pub(crate) mod fences;
 mod handshake;
 mod identity;
 mod layout;
@@ -32,6 +33,7 @@ pub(crate) mod leader_term;
 mod leadership;
 mod link;
 mod lock;
+pub(crate) mod lock_znodes;
 mod mailbox;
 mod mirror;
 mod notes;
@@ -71,6 +73,7 @@ use zookeeper_client::Acls;
 pub use active_policy::{ActivePolicy, Next};
 pub use bans::Ban;
 pub use event::{Busy, Event, Refusal, TakeOverFailure};
+pub use fences::{MAX_SAVED_FENCE, keep_fences_growing};
 pub use lock::{Guard, LockError, LockName};
 pub use mailbox::{ANSWERS_MAX, Events};
 pub use notes::Notes;
@@ -89,7 +92,7 @@ pub use settings::{
 
 pub(crate) use link::{RETRY_PAUSE, SharedSession, read_all};
 pub(crate) use outcome::{FailureLog, explain, is_definite_no};
-pub(crate) use path::{LIVE, LOCKS as INTERNAL_LOCKS, live as live_path, member as member_path};
+pub(crate) use path::{live as live_path, member as member_path};
 pub(crate) use plain_session::keep_session;
 pub(crate) use recursive_watch::watch_below;
 

@@ -8,11 +8,11 @@ use zookeeper_client::{Client, Error, MultiWriter};
 
 use super::{
     ZooKeeperHandle,
+    lock_znodes::DONE_JOBS,
     notes::{Note, Notes},
     path,
     requests::if_present,
 };
-use crate::locks::DONE_JOBS;
 
 /// The pause between two sweeps.
 const PERIOD: Duration = Duration::from_secs(20);

@@ -21,8 +21,8 @@ use weir_console::Recorder;
 use weir_coord::{
     fleet::{Fleet, Host},
     grpc::{Security, Streams},
-    locks::{expire_kept_locks, keep_fences_growing},
-    zookeeper,
+    locks::expire_kept_locks,
+    zookeeper::{self, keep_fences_growing},
 };
 use weir_coord_core::{record::LiveRecord, timing::Timing};
 use weir_loader::{Dataplane, Interfaces, Preload};

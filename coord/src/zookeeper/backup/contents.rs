@@ -14,9 +14,8 @@ use super::{
     table::SavedTable,
     tree::{HIGHEST_FENCE, is_left_out},
 };
-use crate::locks::MAX_SAVED_FENCE;
 use crate::zookeeper::{
-    Ban,
+    Ban, MAX_SAVED_FENCE,
     active_policy::ActivePolicy,
     link::parse,
     origin::Origin,

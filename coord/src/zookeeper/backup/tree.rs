@@ -9,13 +9,11 @@ use weir_proto::{
 use zookeeper_client::{Client, Error, MultiReadResult, Stat};
 
 use super::contents::Contents;
-use crate::{
-    locks::HOLDER_ZNODES,
-    zookeeper::{
-        path,
-        policy::{self, HISTORY_MAX, PolicyError, unread},
-        requests::{KeySet, RequestsStore, if_present},
-    },
+use crate::zookeeper::{
+    lock_znodes::HOLDER_ZNODES,
+    path,
+    policy::{self, HISTORY_MAX, PolicyError, unread},
+    requests::{KeySet, RequestsStore, if_present},
 };
 
 /// The znodes that describe running hosts. An old copy of them would mislead the fleet. Ephemeral znodes and the

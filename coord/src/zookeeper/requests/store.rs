@@ -8,11 +8,13 @@ use weir_model::NodeId;
 use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, MultiWriter};
 
 use super::copies::Copies;
-use crate::locks::FenceBase;
-use crate::zookeeper::leader_term::LeaderTerm;
-use crate::zookeeper::link::{Access, Link, SharedSession, parse, read_all};
-use crate::zookeeper::outcome::{Failure, explain};
-use crate::zookeeper::policy::{PolicyError, unread};
+use crate::zookeeper::{
+    fences::FenceBase,
+    leader_term::LeaderTerm,
+    link::{Access, Link, SharedSession, parse, read_all},
+    outcome::{Failure, explain},
+    policy::{PolicyError, unread},
+};
 
 /// Time limit for one operation.
 pub(super) const PATIENCE: Duration = Duration::from_secs(5);

@@ -4,7 +4,7 @@ use std::{fs, io::ErrorKind, path::Path};
 
 use tokio::sync::watch;
 use tracing::warn;
-use weir_coord::locks::MAX_SAVED_FENCE;
+use weir_coord::zookeeper::MAX_SAVED_FENCE;
 use weir_system::durable;
 
 const FILE: &str = "fence";

@@ -9,9 +9,10 @@ use std::{convert::Infallible, time::Duration};
 use tokio::{sync::watch, time::sleep};
 use zookeeper_client::{Acls, Client, CreateMode, Error};
 
-use super::name::FENCE_BASE;
-use crate::zookeeper::{
-    FailureLog, INTERNAL_LOCKS, LIVE, ZooKeeperHandle, explain,
+use super::{
+    FailureLog, ZooKeeperHandle, explain,
+    lock_znodes::FENCE_BASE,
+    path::{LIVE, LOCKS},
     queue::{retried, transaction_number},
 };
 
@@ -40,12 +41,12 @@ impl<'c> FenceBase<'c> {
     }
 
     /// Returns the fence of a transaction.
-    pub(super) async fn fence(&self, transaction: u64) -> Result<u64, Error> {
+    pub(crate) async fn fence(&self, transaction: u64) -> Result<u64, Error> {
         self.fence_above(transaction, 0).await
     }
 
     /// Returns the fence of a transaction that came after the fence `earlier`, and raises the base if necessary.
-    pub(super) async fn fence_above(&self, transaction: u64, earlier: u64) -> Result<u64, Error> {
+    pub(crate) async fn fence_above(&self, transaction: u64, earlier: u64) -> Result<u64, Error> {
         loop {
             let (base, version) = self.read().await?;
             let fence = base.saturating_add(transaction);
@@ -68,7 +69,7 @@ impl<'c> FenceBase<'c> {
     /// Returns a fence above all that were given out, and above `earlier`. The client's root has to be the fleet's.
     pub(crate) async fn next_above(&self, earlier: u64) -> Result<u64, Error> {
         // Only a write tells the present transaction number. This znode has no data, and no watch on it.
-        let written = retried(|| self.client.set_data(INTERNAL_LOCKS, b"", None)).await?;
+        let written = retried(|| self.client.set_data(LOCKS, b"", None)).await?;
         self.fence_above(transaction_number(written.mzxid), earlier)
             .await
     }
@@ -121,7 +122,7 @@ impl<'c> FenceBase<'c> {
 }
 
 /// Notes a fence that was given out, or could have been.
-pub(super) fn note(highest: &watch::Sender<u64>, fence: u64) {
+pub(crate) fn note(highest: &watch::Sender<u64>, fence: u64) {
     highest.send_if_modified(|highest| fence > std::mem::replace(highest, fence.max(*highest)));
 }
 
