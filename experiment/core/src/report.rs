@@ -7,7 +7,7 @@ use alloc::{string::String, vec::Vec};
 use serde::{Deserialize, Serialize};
 use weir_model::experiment::{Experiment, Metric};
 
-use crate::rows::Losses;
+use crate::rows::Users;
 
 /// The results of an experiment.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -29,23 +29,6 @@ pub struct Report {
     /// The users behind the metrics that the application reports; `None` without such metrics.
     #[serde(default)]
     pub users: Option<Users>,
-}
-
-/// The users who have rows. Lists have a number for each arm, including the first.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Users {
-    /// The users whose window has closed.
-    pub compared: Vec<u64>,
-    /// The other exposed users.
-    pub in_window: Vec<u64>,
-    /// The part of all exposed users that these are.
-    pub sampled_share: f64,
-    /// The estimated number of exposed users whose rows are lost; 0 if they are too few to tell.
-    #[serde(default)]
-    pub missing: u64,
-    /// The events that were not counted.
-    #[serde(flatten)]
-    pub losses: Losses,
 }
 
 impl Report {

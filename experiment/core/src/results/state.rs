@@ -10,7 +10,8 @@ use weir_model::experiment::Summary;
 
 use super::table::Table;
 use crate::{
-    report::{Measure, Report, Users},
+    report::{Measure, Report},
+    rows::Users,
     text::{grouped, percent, span},
 };
 

@@ -12,6 +12,6 @@ mod table;
 pub use self::{
     events::{Batch, Event, MAX_UNMATCHED, Moment, Unsent, Values},
     facts::{Changes, Cursor, Exposure, Losses, SHARDS, Total},
-    sums::Sums,
+    sums::{Sums, Users},
     table::{Intake, MAX_USERS, Rows, Step},
 };

@@ -2,10 +2,10 @@
 
 use alloc::{vec, vec::Vec};
 
+use serde::{Deserialize, Serialize};
 use weir_model::experiment::{GROUPS, MAX_OWN_METRICS, OwnMetric};
 
 use super::{events::Values, facts::Losses};
-use crate::report::Users;
 
 /// The input of one look at the metrics of an application. Methods panic if an arm does not exist.
 #[derive(Clone, Debug, PartialEq)]
@@ -74,4 +74,21 @@ impl Sums {
             .each_ref()
             .map(|group| group.values[metric] as f64 / f64::from(OwnMetric::FULL))
     }
+}
+
+/// The users who have rows. Lists have a number for each arm, including the first.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Users {
+    /// The users whose window has closed.
+    pub compared: Vec<u64>,
+    /// The other exposed users.
+    pub in_window: Vec<u64>,
+    /// The part of all exposed users that these are.
+    pub sampled_share: f64,
+    /// The estimated number of exposed users whose rows are lost; 0 if they are too few to tell.
+    #[serde(default)]
+    pub missing: u64,
+    /// The events that were not counted.
+    #[serde(flatten)]
+    pub losses: Losses,
 }
