@@ -55,7 +55,7 @@ enum Step {
 }
 
 impl Regulator {
-    fn next_step(&mut self, interval: Interval, share: f64) -> Step {
+    pub(crate) fn next_step(&mut self, interval: Interval, share: f64) -> Step {
         self.on_trial = self.on_trial.saturating_sub(interval.length);
         self.pause = self.pause.saturating_sub(interval.length);
         if !interval.is_overloaded {
@@ -83,6 +83,21 @@ impl Regulator {
         } else {
             Step::Keep
         }
+    }
+
+    /// Returns the tokens per second by which protected traffic may grow before restorations end.
+    pub(crate) fn gap(&self, share: f64) -> f64 {
+        share * RESTORE_BELOW - self.smoothed
+    }
+
+    /// Notes the restoration of an entry that is larger than the gap.
+    pub(crate) const fn begin_trial(&mut self) {
+        self.on_trial = FAILURE_WINDOW;
+    }
+
+    /// Keeps the unused part of a [`Step::Restore`] for the next one.
+    pub(crate) const fn keep_credit(&mut self, credit: f64) {
+        self.credit = credit;
     }
 }
 
@@ -124,7 +139,7 @@ fn suspend(store: &mut Store, limit: Id, mut rate: f64, changes: &mut usize, ker
 }
 
 fn restore(store: &mut Store, limit: Id, mut credit: f64, changes: &mut usize, kernel: Kernel) {
-    let gap = store.limits[limit].share * RESTORE_BELOW - store.limits[limit].regulator.smoothed;
+    let gap = store.limits[limit].regulator.gap(store.limits[limit].share);
     let mut kept = 0.0;
     while *changes > 0
         && let Some(next) = store.limits[limit].queue.first_suspended()
@@ -140,8 +155,8 @@ fn restore(store: &mut Store, limit: Id, mut credit: f64, changes: &mut usize, k
         store.restore(limit);
         store.publish(entry.source, Fill::Empty, kernel);
         if rate > gap {
-            store.limits[limit].regulator.on_trial = FAILURE_WINDOW;
+            store.limits[limit].regulator.begin_trial();
         }
     }
-    store.limits[limit].regulator.credit = kept;
+    store.limits[limit].regulator.keep_credit(kept);
 }
