@@ -25,6 +25,8 @@ mod limit;
 mod pressure;
 mod queue;
 mod raises;
+mod regulator;
+mod rooms;
 mod rules;
 mod saved;
 mod seniority;

@@ -9,7 +9,7 @@ use crate::{
     average::{Average, CalmTime},
     pressure::{Interval, Pressure},
     queue::Queue,
-    seniority::Regulator,
+    regulator::Regulator,
     source::Source,
 };
 

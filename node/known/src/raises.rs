@@ -1,6 +1,5 @@
 //! Temporary allowances for sources that the kernel reports under pressure.
 
-use alloc::collections::BTreeMap;
 use core::time::Duration;
 
 use weir_bucket::Allowance;
@@ -9,6 +8,7 @@ use weir_model::Nanos;
 use crate::{
     arena::Id,
     queue::Kind,
+    rooms::Room,
     source::{Address, Since, Source},
     store::{Fill, Kernel, Store},
 };
@@ -31,55 +31,6 @@ const NEWCOMERS_ROOM: f64 = 0.5;
 const NETWORK_ROOM: f64 = 1.0 / 16.0;
 /// Each room has at least this many packets per second.
 const MIN_ROOM_PACKETS: f64 = 32.0;
-/// Maximum number of rooms in use, which are nearly all networks. Beyond it, reports are ignored.
-const MAX_ROOMS: usize = 1 << 16;
-
-/// A group of temporary allowances with a common bound.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Room {
-    All,
-    Newcomers,
-    Network(Address),
-}
-
-impl Room {
-    fn all_of(source: &Source) -> impl Iterator<Item = Self> {
-        let newcomers = (!source.is_established).then_some(Self::Newcomers);
-        let network = Self::Network(source.address.network());
-        newcomers.into_iter().chain([Self::All, network])
-    }
-}
-
-/// The sum of the temporary allowances in each room of each limit, in sixteenths of a token per second.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Rooms(BTreeMap<(Id, Room), u128>);
-
-impl Rooms {
-    pub(crate) fn take(&mut self, source: &Source, rate: f64) {
-        for room in Room::all_of(source) {
-            *self.0.entry((source.limit, room)).or_default() += (rate * 16.0) as u128;
-        }
-    }
-
-    pub(crate) fn release(&mut self, source: &Source, rate: f64) {
-        for room in Room::all_of(source) {
-            let taken = self.0.entry((source.limit, room)).or_default();
-            *taken -= (rate * 16.0) as u128;
-            if *taken == 0 {
-                self.0.remove(&(source.limit, room));
-            }
-        }
-    }
-
-    /// Returns true if no further temporary allowance can be counted.
-    pub(crate) fn is_full(&self) -> bool {
-        self.0.len() >= MAX_ROOMS
-    }
-
-    fn taken(&self, limit: Id, room: Room) -> f64 {
-        self.0.get(&(limit, room)).copied().unwrap_or(0) as f64 / 16.0
-    }
-}
 
 /// Gives a reported source its first allowance, or doubles it, if there is room.
 pub(crate) fn raise(store: &mut Store, limit_id: Id, address: Address, kernel: Kernel) {

@@ -11,7 +11,7 @@ use crate::{
     average::Average,
     limit::{Counts, Limit},
     queue::{Entry, Kind},
-    raises::Rooms,
+    rooms::Rooms,
     rules::{Mutation, Rules},
     source::{Address, Since, Source},
 };
