@@ -9,7 +9,7 @@ use std::{
 use weir_abi::{Ban, BanMap, Switches};
 use weir_model::{Nanos, ban::covering, prefix::Prefix};
 
-use crate::{ban_maps::map_of, dataplane::Dataplane, error::DataplaneError};
+use crate::{ban_maps::map_of, dataplane::Dataplane, error::DataplaneError, maps::Maps};
 
 /// Maximum number of entries that one call writes, so that a large import delays no lease. The others wait.
 const MAX_WRITES: usize = 2_000;
@@ -65,7 +65,11 @@ pub(crate) struct Bans {
 }
 
 impl Bans {
-    fn change(&mut self, prefix: Prefix, change: impl FnOnce(&mut BanEnds)) {
+    pub(crate) const fn ends(&self) -> &BTreeMap<Prefix, BanEnds> {
+        &self.ends
+    }
+
+    pub(crate) fn change(&mut self, prefix: Prefix, change: impl FnOnce(&mut BanEnds)) {
         let before = self.ends.get(&prefix).copied().unwrap_or_default();
         let mut ends = before;
         change(&mut ends);
@@ -139,6 +143,53 @@ impl Bans {
         let counts = (0..).zip(self.counts);
         counts.fold(0, |bits, (bit, count)| bits | u32::from(count > 0) << bit)
     }
+
+    /// Writes the oldest changes to the kernel, and returns the number of those that still wait.
+    pub(crate) fn write(&mut self, maps: &mut Maps, now: Nanos) -> Result<usize, DataplaneError> {
+        self.sweep(now);
+        self.switch_maps(maps)?;
+        for _ in 0..MAX_WRITES {
+            let Some(prefix) = self.waiting.pop_front() else {
+                break;
+            };
+            if let Err(error) = maps.bans.write(prefix, self.entry(prefix)) {
+                self.waiting.push_back(prefix);
+                return Err(error);
+            }
+            self.is_waiting.remove(&prefix);
+        }
+        Ok(self.waiting.len())
+    }
+
+    /// Reads the bans of an earlier daemon, or of another layout.
+    pub(crate) fn read(&mut self, maps: &mut Maps) -> Result<(), DataplaneError> {
+        let entries = maps.bans.read()?;
+        for (prefix, ban) in &entries {
+            self.store(*prefix, BanEnds::of(*prefix, *ban));
+        }
+        // That daemon may have ended between the change of a prefix and those of the prefixes that it covers.
+        for (prefix, ban) in entries {
+            if self.entry(prefix) != Some(ban) {
+                self.enqueue(prefix);
+            }
+        }
+        // The kernel's value is unknown, and this one differs from every valid one.
+        self.switched_on = u32::MAX;
+        self.switch_maps(maps)
+    }
+
+    /// Lets packets skip the maps that have no bans.
+    fn switch_maps(&mut self, maps: &mut Maps) -> Result<(), DataplaneError> {
+        let used = self.used_maps();
+        if used != self.switched_on {
+            let set = |switches: &mut Switches| {
+                switches.ban_maps = switches.ban_maps & Switches::BANS_PASS_REPLIES | used
+            };
+            maps.switch(set)?;
+            self.switched_on = used;
+        }
+        Ok(())
+    }
 }
 
 impl Dataplane {
@@ -162,7 +213,7 @@ impl Dataplane {
     /// Returns the ends that were set, also by an earlier daemon. Some of them may have passed.
     #[must_use]
     pub const fn bans(&self) -> &BTreeMap<Prefix, BanEnds> {
-        &self.bans.ends
+        self.bans.ends()
     }
 
     /// Writes the oldest changes of bans to the kernel, and removes ended ones. Returns the number of changes
@@ -172,48 +223,6 @@ impl Dataplane {
     ///
     /// If a map cannot be written, for example because it is full. That change is repeated after the others.
     pub fn write_bans(&mut self, now: Nanos) -> Result<usize, DataplaneError> {
-        self.bans.sweep(now);
-        self.switch_ban_maps()?;
-        for _ in 0..MAX_WRITES {
-            let Some(prefix) = self.bans.waiting.pop_front() else {
-                break;
-            };
-            if let Err(error) = self.maps.bans.write(prefix, self.bans.entry(prefix)) {
-                self.bans.waiting.push_back(prefix);
-                return Err(error);
-            }
-            self.bans.is_waiting.remove(&prefix);
-        }
-        Ok(self.bans.waiting.len())
-    }
-
-    /// Reads the bans of an earlier daemon, or of another layout.
-    pub(crate) fn read_bans(&mut self) -> Result<(), DataplaneError> {
-        let entries = self.maps.bans.read()?;
-        for (prefix, ban) in &entries {
-            self.bans.store(*prefix, BanEnds::of(*prefix, *ban));
-        }
-        // That daemon may have ended between the change of a prefix and those of the prefixes that it covers.
-        for (prefix, ban) in entries {
-            if self.bans.entry(prefix) != Some(ban) {
-                self.bans.enqueue(prefix);
-            }
-        }
-        // The kernel's value is unknown, and this one differs from every valid one.
-        self.bans.switched_on = u32::MAX;
-        self.switch_ban_maps()
-    }
-
-    /// Lets packets skip the maps that have no bans.
-    fn switch_ban_maps(&mut self) -> Result<(), DataplaneError> {
-        let used = self.bans.used_maps();
-        if used != self.bans.switched_on {
-            let set = |switches: &mut Switches| {
-                switches.ban_maps = switches.ban_maps & Switches::BANS_PASS_REPLIES | used
-            };
-            self.maps.switch(set)?;
-            self.bans.switched_on = used;
-        }
-        Ok(())
+        self.bans.write(&mut self.maps, now)
     }
 }

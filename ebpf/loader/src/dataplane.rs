@@ -97,7 +97,7 @@ impl Dataplane {
             lock: None,
         };
         dataplane.reload()?;
-        dataplane.read_bans()?;
+        dataplane.bans.read(&mut dataplane.maps)?;
         Ok(dataplane)
     }
 
