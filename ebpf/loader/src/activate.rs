@@ -19,11 +19,11 @@ use crate::{
     compile::{Capacity, Tables, compile, known_services},
     dataplane::Dataplane,
     error::{DataplaneError, map_error},
-    maps::Raw,
     membership::with_membership_end,
     requests::{Target, expect},
     slots::Bucket,
     sys,
+    typed::Raw,
 };
 
 /// Maximum number of CPUs that a kernel supports.

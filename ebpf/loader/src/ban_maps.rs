@@ -8,8 +8,8 @@ use weir_model::{ban::MAX_LENGTH_V6, prefix::Prefix};
 
 use crate::{
     error::{DataplaneError, LoadError, map_error},
-    maps::{Raw, typed},
     raw::MappedWords,
+    typed::{Raw, typed},
 };
 
 /// The length of an IPv4 prefix that is one client.

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use weir_abi::{
     Cost, KeyLine, OnExpiry, PolicyRecord, PortRange, Prepayment, Protocol, Rule, maps,
 };
+use weir_bucket::key_seed;
 use weir_model::{
     LimitId, Policy, Revision,
     policy::{self, Fragments, KeyAddress, Limit, Mode, Promise, Replies},
@@ -16,7 +17,6 @@ use weir_model::{
 
 use crate::{
     error::DataplaneError,
-    known::known_seed,
     splits::{alternatives, with_arms},
 };
 
@@ -430,3 +430,8 @@ pub(crate) fn flatten<T: Clone>(own: BTreeMap<Prefix, Vec<T>>) -> BTreeMap<Prefi
 
 #[cfg(test)]
 mod tests;
+
+/// Returns the seed for the hashes of a limit's known sources. They outlast a change of the limit's revision.
+pub(crate) const fn known_seed(table_seed: u64, limit: LimitId) -> u64 {
+    key_seed(table_seed, limit.0, 0)
+}

@@ -7,10 +7,11 @@ use weir_abi::{KeyLine, Totals};
 use weir_model::{LimitId, Nanos, PolicyVersion};
 
 use crate::{
-    bans::Bans,
+    attachment::Place,
+    ban_queue::Bans,
     counters::{self, Counters, Inherited, LimitCount},
     error::{DataplaneError, map_error},
-    hooks::{Coverage, Place},
+    hooks::Coverage,
     hot_keys::HotKeys,
     maintenance::Maintenance,
     maps::{self, Maps},

@@ -21,9 +21,9 @@ use crate::{
     dataplane::Dataplane,
     error::{DataplaneError, map_error},
     hot_keys::{InstalledHotKey, entry, insert, key_of, remove},
-    maps::Raw,
     requests::{Target, expect},
     slots::Bucket,
+    typed::Raw,
 };
 
 impl Dataplane {

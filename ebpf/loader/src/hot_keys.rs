@@ -11,9 +11,10 @@ use weir_model::{HotKey, LimitId, Revision, hot::MAX_HOT_KEYS, prefix::Prefix};
 
 use crate::{
     error::{DataplaneError, map_error},
-    maps::{Maps, Raw},
+    maps::Maps,
     slots::{Bucket, Slots},
     sys,
+    typed::Raw,
 };
 
 const _: () = assert!(MAX_HOT_KEYS <= maps::HOT_SLOTS);

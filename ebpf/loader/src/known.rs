@@ -3,15 +3,10 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use weir_abi::{Candidate, from_bytes};
-use weir_bucket::{KnownLine, KnownTable, key_seed};
+use weir_bucket::{KnownLine, KnownTable};
 use weir_model::LimitId;
 
-use crate::dataplane::Dataplane;
-
-/// Returns the seed for the hashes of a limit's known sources. They outlast a change of the limit's revision.
-pub(crate) const fn known_seed(table_seed: u64, limit: LimitId) -> u64 {
-    key_seed(table_seed, limit.0, 0)
-}
+use crate::{compile::known_seed, dataplane::Dataplane};
 
 impl Dataplane {
     /// Returns the table of known sources. Packets see a change at once.

@@ -6,7 +6,9 @@
 //! removes them.
 
 mod activate;
+mod attachment;
 mod ban_maps;
+mod ban_queue;
 mod bans;
 mod batch;
 mod chain;
@@ -16,7 +18,6 @@ mod dataplane;
 mod error;
 mod ethtool;
 mod events;
-mod groups;
 mod handover;
 mod hooks;
 mod hot;
@@ -38,23 +39,27 @@ mod preflight;
 mod programs;
 mod raw;
 mod requests;
+mod shape;
 mod slots;
 mod splits;
 mod sys;
 mod tries;
+mod typed;
 mod undo;
 
 #[doc(hidden)]
 pub use crate::handover::{Step, kill_after};
 pub use crate::{
     activate::PreparedTables,
-    bans::BanEnds,
+    ban_queue::BanEnds,
     counters::{Counters, LimitCount},
     dataplane::Dataplane,
     error::{DataplaneError, LoadError},
     events::Sample,
-    groups::{abandoned_interfaces, group_of_owner, present_group},
-    hooks::{Condition, Coverage, InterfaceState, Plan, PlannedInterface, plan},
+    hooks::{
+        Condition, Coverage, InterfaceState, Plan, PlannedInterface, abandoned_interfaces,
+        group_of_owner, plan, present_group,
+    },
     install::{GrantRequest, InstallOutcome, KernelGrant},
     loader::{Preload, detach, detach_all, load, preload},
     management::ManagementEntry,

@@ -10,11 +10,11 @@ use tracing::warn;
 use weir_abi::maps;
 
 use crate::{
+    attachment::{Attachment, Place},
     dataplane::Dataplane,
     error::{LoadError, file_error, refused},
-    groups,
     handover::{self, Predecessor},
-    hooks::{self, Attacher, Attachment, Coverage, Interface, Place, Targets},
+    hooks::{self, Attacher, Coverage, Interface, Targets, groups},
     maps::Maps,
     memory,
     object::{self, Object},

@@ -12,9 +12,9 @@ use weir_model::{policy::PortRange, prefix::Prefix};
 use crate::{
     compile::{all_addresses, flatten},
     error::{LoadError, refused},
-    maps::typed,
     sys,
     tries::Tries,
+    typed::typed,
 };
 
 /// An entry of the allow-list. A packet passes if its protocol is in `protocols`, its destination port is in

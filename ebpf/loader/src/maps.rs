@@ -2,13 +2,10 @@
 
 use std::{os::fd::AsFd as _, path::Path};
 
-use aya::{
-    Pod,
-    maps::{Array, HashMap, Map, MapData, MapError, PerCpuArray, RingBuf},
-};
+use aya::maps::{Array, HashMap, Map, MapData, PerCpuArray, RingBuf};
 use weir_abi::{
-    GroupCounters, HotKey, LimitCounters, LimitSlot, Plain, PolicyRecord, Rule, Service, Split,
-    Switches, Totals, maps,
+    GroupCounters, HotKey, LimitCounters, LimitSlot, PolicyRecord, Rule, Service, Split, Switches,
+    Totals, maps,
 };
 
 use crate::{
@@ -18,15 +15,8 @@ use crate::{
     raw::{MappedWords, WordMap},
     sys,
     tries::Tries,
+    typed::{Raw, typed},
 };
-
-/// Wraps a value of the shared layouts for aya.
-#[repr(transparent)]
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Raw<T>(pub(crate) T);
-
-// SAFETY: `Plain` has the same requirements as `Pod`.
-unsafe impl<T: Plain> Pod for Raw<T> {}
 
 /// All pinned maps.
 pub(crate) struct Maps {
@@ -142,12 +132,4 @@ pub(crate) fn open(path: &Path, read_only: bool) -> Result<Map, LoadError> {
     MapData::from_fd(fd)
         .and_then(Map::from_map_data)
         .map_err(|source| refused(&path.display().to_string(), source))
-}
-
-/// Converts a map to its expected type.
-pub(crate) fn typed<T>(name: &str, map: Map) -> Result<T, LoadError>
-where
-    T: TryFrom<Map, Error = MapError>,
-{
-    T::try_from(map).map_err(|source| refused(name, source))
 }

@@ -6,7 +6,7 @@ use weir_model::Nanos;
 use crate::{
     dataplane::Dataplane,
     error::{DataplaneError, map_error},
-    maps::Raw,
+    typed::Raw,
 };
 
 impl Dataplane {

@@ -10,8 +10,8 @@ use weir_abi::maps;
 
 use crate::{
     error::LoadError,
-    object::shape,
     options::{Cpus, Sizes},
+    shape::shape,
 };
 
 /// Environment variable with the control group's directory, instead of the one in `/proc`.

@@ -10,22 +10,22 @@ use std::{
 
 use aya::{
     Ebpf, EbpfLoader,
-    maps::{Array, Map, MapData, lpm_trie::Key},
+    maps::{Array, Map, MapData},
     programs::{Program, ProgramError},
 };
-use weir_abi::{KeyLine, KnownLine, SweepRequest, bytes_of, maps};
+use weir_abi::{SweepRequest, bytes_of, maps};
 
 use crate::{
+    attachment::Place,
     error::{LoadError, file_error, refused},
-    hooks::Place,
     kernel_types::PacketRecord,
-    management,
-    maps::typed,
-    memory,
+    management, memory,
     options::{Chain, Clock, LoadOptions, Sizes},
     pins::PinDirectory,
     programs::{Programs, ephemeral_ports},
+    shape::shape,
     sys,
+    typed::typed,
     undo::Undo,
 };
 
@@ -280,69 +280,6 @@ pub(crate) fn check_shape(name: &str, sizes: Sizes, path: &Path) -> Result<(), L
         ),
         expected: format!("{entries} entries of {key} + {value} bytes"),
     })
-}
-
-/// Returns the sizes of key and value in bytes, and the number of entries on a host whose CPUs are all online.
-pub(crate) fn shape(name: &str, sizes: Sizes) -> (u32, u32, u32) {
-    use weir_abi::{
-        Ban, BannedBits, BannedClient, Connection, ConnectionKey, CounterKey, GroupCounters,
-        HotKey, LimitCounters, LimitSlot, PolicyRecord, Rule, Service, Split, Switches, Totals,
-    };
-    let index = size_of::<u32>();
-    let connection_key = size_of::<ConnectionKey>();
-    let slots = sizes.limit_slots as usize;
-    let all_slots = slots + maps::HOT_SLOTS;
-    let (key, value, entries) = match name {
-        maps::LIMITS => (index, size_of::<LimitSlot>(), all_slots),
-        maps::COUNTERS | maps::INHERITED_COUNTERS => (index, size_of::<LimitCounters>(), all_slots),
-        maps::MORE_COUNTERS => (size_of::<CounterKey>(), size_of::<LimitCounters>(), 1),
-        maps::MORE_GROUP_COUNTERS => (size_of::<CounterKey>(), size_of::<GroupCounters>(), 1),
-        maps::OWN_CONNECTIONS => (
-            connection_key,
-            size_of::<Connection>(),
-            maps::MAX_OWN_CONNECTIONS,
-        ),
-        maps::INSIDE_CONNECTIONS => (
-            connection_key,
-            size_of::<Connection>(),
-            maps::MAX_INSIDE_CONNECTIONS,
-        ),
-        maps::INSIDE | maps::MERGING => (index, size_of::<u32>(), maps::MAX_MARKED_INTERFACES),
-        maps::HOT => (size_of::<HotKey>(), size_of::<u64>(), maps::HOT_SLOTS),
-        maps::KEYS => (index, size_of::<KeyLine>(), sizes.key_lines() as usize),
-        maps::KNOWN => (index, size_of::<KnownLine>(), sizes.known_lines as usize),
-        maps::CANDIDATES => (0, 0, maps::CANDIDATE_RING_BYTES),
-        maps::KEY_SEED => (index, size_of::<u64>(), 1),
-        maps::SWITCHES => (index, size_of::<Switches>(), 1),
-        maps::BAN_FILTER => (index, size_of::<u64>(), maps::BAN_FILTER_WORDS),
-        maps::BANNED_CLIENTS => (size_of::<BannedClient>(), size_of::<Ban>(), maps::BANS),
-        maps::BANNED_PREFIXES4 | maps::BANNED_PREFIXES6 => {
-            (size_of::<Key<BannedBits>>(), size_of::<Ban>(), maps::BANS)
-        }
-        maps::EVENTS => (0, 0, maps::EVENT_RING_BYTES),
-        maps::TOTALS | maps::INHERITED_TOTALS => (index, size_of::<Totals>(), 1),
-        maps::SIDE => (index, size_of::<u64>(), 1),
-        maps::POLICIES => (index, size_of::<PolicyRecord>(), 2),
-        maps::RULES => (index, size_of::<Rule>(), 2 * slots),
-        maps::SERVICES => (index, size_of::<Service>(), 2 * maps::SERVICES_PER_SIDE),
-        maps::SPLITS => (index, size_of::<Split>(), 2 * maps::SPLITS_PER_SIDE),
-        maps::GROUP_COUNTERS => (
-            index,
-            size_of::<GroupCounters>(),
-            maps::ARM_INDEXES * maps::GROUPS,
-        ),
-        maps::UNITS => (
-            index,
-            size_of::<[u64; maps::UNITS_PER_LINE]>(),
-            maps::UNIT_LINES,
-        ),
-        maps::DESTINATIONS4 => (size_of::<maps::Key4>(), size_of::<u32>(), maps::PREFIXES),
-        maps::DESTINATIONS6 => (size_of::<maps::Key6>(), size_of::<u32>(), maps::PREFIXES),
-        maps::SOURCES4 => (size_of::<maps::Key4>(), size_of::<u64>(), maps::PREFIXES),
-        maps::SOURCES6 => (size_of::<maps::Key6>(), size_of::<u64>(), maps::PREFIXES),
-        _ => (0, 0, 0),
-    };
-    (key as u32, value as u32, entries as u32)
 }
 
 fn sweep_all(program: BorrowedFd<'_>, sizes: Sizes) -> io::Result<()> {

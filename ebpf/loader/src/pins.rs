@@ -7,10 +7,12 @@ use std::{
     ffi::CString,
     fs::{self, File, TryLockError},
     io,
-    os::fd::{AsFd as _, BorrowedFd},
-    os::unix::{
-        ffi::OsStrExt as _,
-        fs::{DirBuilderExt as _, MetadataExt as _, symlink},
+    os::{
+        fd::{AsFd as _, BorrowedFd},
+        unix::{
+            ffi::OsStrExt as _,
+            fs::{DirBuilderExt as _, MetadataExt as _, symlink},
+        },
     },
     path::{Path, PathBuf},
 };
@@ -18,8 +20,8 @@ use std::{
 use weir_abi::LAYOUT_VERSION;
 
 use crate::{
+    attachment::{Attachment, Place},
     error::{LoadError, file_error},
-    hooks::{Attachment, Place},
     options::Sizes,
     sys,
     undo::Undo,

@@ -18,8 +18,8 @@ use std::{
 use weir_abi::maps;
 
 use crate::{
+    attachment::Place,
     error::{LoadError, file_error},
-    hooks::Place,
     management,
     options::{Clock, LoadOptions},
     pins::PinDirectory,

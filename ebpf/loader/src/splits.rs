@@ -16,7 +16,8 @@ use weir_model::{
 
 use crate::{
     error::{DataplaneError, map_error},
-    maps::{Maps, Raw},
+    maps::Maps,
+    typed::Raw,
 };
 
 /// Maximum number of units that a split samples between two readings. Beyond it, the sample is

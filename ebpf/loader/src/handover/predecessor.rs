@@ -10,8 +10,8 @@ use super::{
     transfer::{Handover, open_program},
 };
 use crate::{
+    attachment::Place,
     error::{LoadError, file_error, refused},
-    hooks::Place,
     hot_keys,
     maps::Maps,
     object::check_shape,

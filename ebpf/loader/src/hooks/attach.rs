@@ -8,7 +8,7 @@ use std::{fs, io, thread, time::Duration};
 use tracing::warn;
 
 use super::{
-    Attachment, Place, Targets,
+    Targets,
     coverage::{Interface, Protection, WITHOUT_RECORDS},
     drivers,
     hooked::Hooked,
@@ -17,6 +17,7 @@ use super::{
     watch::Watch,
 };
 use crate::{
+    attachment::{Attachment, Place},
     error::{LoadError, file_error},
     netlink::{self, Link, filters},
     object::Object,

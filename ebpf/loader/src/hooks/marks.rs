@@ -8,9 +8,10 @@ use super::topology::Topology;
 use crate::{
     error::LoadError,
     ethtool::{self, Feature},
-    maps::{open, typed},
+    maps::open,
     netlink::Link,
     pins::PinDirectory,
+    typed::typed,
 };
 
 /// A map from the index of an interface to 1.

@@ -1,9 +1,9 @@
 //! The interfaces, and the hooks at which the programs run on them.
 
 mod attach;
-mod attachment;
 mod coverage;
 mod drivers;
+pub(crate) mod groups;
 mod hooked;
 mod marks;
 mod neighbours;
@@ -14,11 +14,11 @@ mod watch;
 
 pub(crate) use self::{
     attach::{Attacher, check_removable},
-    attachment::{Attachment, Place},
     coverage::Interface,
     targets::{Targets, interface_name},
 };
 pub use self::{
     coverage::{Condition, Coverage, InterfaceState},
+    groups::{abandoned_interfaces, group_of_owner, present_group},
     plan::{Plan, PlannedInterface, plan},
 };

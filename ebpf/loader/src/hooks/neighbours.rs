@@ -2,8 +2,9 @@
 
 use std::os::fd::AsFd as _;
 
-use super::{Attachment, Place, watch::Watch};
+use super::watch::Watch;
 use crate::{
+    attachment::{Attachment, Place},
     netlink::{self, filters},
     sys,
 };

@@ -3,14 +3,14 @@
 use std::{fs, io};
 
 use super::{
-    Attachment, Place, Targets, drivers,
+    Targets, drivers, groups,
     hooked::Hooked,
     neighbours::{Neighbour, behind_xdp},
     topology::Topology,
 };
 use crate::{
+    attachment::{Attachment, Place},
     error::{LoadError, Names},
-    groups,
     netlink::{self, Link},
     options::{Chain, Hook, LoadOptions},
     pins,

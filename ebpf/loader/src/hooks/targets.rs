@@ -2,8 +2,9 @@
 
 use tracing::warn;
 
-use super::{Attachment, Place, topology::Topology};
+use super::topology::Topology;
 use crate::{
+    attachment::{Attachment, Place},
     error::{LoadError, refused},
     netlink::{self, DefaultRoutes, Link, LinkChanges},
     options::{Interfaces, LoadOptions},

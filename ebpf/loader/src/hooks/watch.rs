@@ -9,8 +9,8 @@ use std::{
     os::unix::fs::{MetadataExt as _, OpenOptionsExt as _},
 };
 
-use super::{Attachment, attachment::program_of_filter};
 use crate::{
+    attachment::{Attachment, program_of_filter},
     error::{LoadError, file_error},
     netlink::filters::Position,
 };

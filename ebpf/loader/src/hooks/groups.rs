@@ -5,9 +5,10 @@
 
 use std::path::Path;
 
+use super::{Targets, interface_name};
 use crate::{
+    attachment::Attachment,
     error::LoadError,
-    hooks::{Attachment, Targets, interface_name},
     options::{Interfaces, LoadOptions},
     pins::{self, PinGroup},
 };

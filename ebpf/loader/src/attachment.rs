@@ -72,7 +72,7 @@ impl Place {
     }
 
     /// Returns the direction for `clsact`, and the type for tcx.
-    pub(super) const fn at_tc(self) -> (Direction, u32) {
+    pub(crate) const fn at_tc(self) -> (Direction, u32) {
         match self {
             Self::Egress => (Direction::Egress, sys::ATTACH_TCX_EGRESS),
             Self::Xdp | Self::Tc => (Direction::Ingress, sys::ATTACH_TCX_INGRESS),
@@ -130,7 +130,7 @@ impl Attachment {
     }
 
     /// Attaches an XDP program. A link never falls back to netlink, whose attachment could not be replaced later.
-    pub(super) fn create_xdp(
+    pub(crate) fn create_xdp(
         path: &Path,
         interface: u32,
         program: BorrowedFd<'_>,
@@ -154,7 +154,7 @@ impl Attachment {
     }
 
     /// Attaches a program through tcx, before all others.
-    pub(super) fn create_tcx(
+    pub(crate) fn create_tcx(
         path: &Path,
         interface: u32,
         program: BorrowedFd<'_>,
@@ -174,7 +174,7 @@ impl Attachment {
 
     /// Attaches a program as the first filter that the kernel allows. `sibling` is Weir's other filter on the
     /// interface.
-    pub(super) fn create_filter(
+    pub(crate) fn create_filter(
         path: &Path,
         interface: u32,
         program: BorrowedFd<'_>,
@@ -253,7 +253,7 @@ impl Attachment {
     }
 
     /// Returns the position of a filter; `None` for a link.
-    pub(super) const fn position(&self) -> Option<Position> {
+    pub(crate) const fn position(&self) -> Option<Position> {
         match self.handle {
             Handle::Link(_) => None,
             Handle::Filter { position, .. } => Some(position),
@@ -306,7 +306,7 @@ impl Attachment {
     }
 }
 
-pub(super) fn program_of_filter(position: Position) -> io::Result<Option<u32>> {
+pub(crate) fn program_of_filter(position: Position) -> io::Result<Option<u32>> {
     let filters = filters::list(position.interface, position.direction)?;
     let own = filters.iter().find(|filter| filter.position == position);
     Ok(own.and_then(|filter| filter.program_id))
