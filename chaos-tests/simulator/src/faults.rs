@@ -1,7 +1,5 @@
 //! The counts and the schedule of random faults.
 
-use crate::settings::{SESSION_TIMEOUT, TIMING};
-
 /// Counts of injected faults, and their schedule.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Faults {
@@ -39,12 +37,6 @@ pub struct Faults {
     pub calm_from_tick: Option<u64>,
 }
 
-/// Fault-free ticks after which a fleet has to work again: three leases and a session of ZooKeeper.
-pub const RECOVERY_TICKS: u64 =
-    ((3 * TIMING.lease.as_millis() + SESSION_TIMEOUT.as_millis()) / TIMING.tick.as_millis()) as u64;
-
-/// The same for a fleet whose reports are more than its leader can handle in each tick.
-pub const OVERLOADED_RECOVERY_TICKS: u64 = 200;
 /// Ticks at the end of a run in which the recovered fleet is checked.
 pub const CHECKED_TICKS: u64 = 10;
 

@@ -19,7 +19,7 @@ use weir_model::{
     message::{LimitReport, ProposalId, Report},
 };
 
-use crate::{churn::Stop, host_keys::Counters, kernel::Clock, limits::Policies, machine::Machine};
+use crate::{host_keys::Counters, kernel::Clock, limits::Policies, machine::Machine};
 
 /// A host.
 #[derive(Debug)]
@@ -168,4 +168,23 @@ impl Host {
             .collect();
         self.daemon.as_ref()?.limits.report(local, &counted)
     }
+}
+
+/// An orderly stop of a host.
+#[derive(Clone, Copy, Debug)]
+pub struct Stop {
+    /// The time of the signal to its gate, which stops before its daemon.
+    pub(crate) from: Nanos,
+    pub(crate) then: AfterStop,
+}
+
+/// The fate of a host after its daemon has stopped.
+#[derive(Clone, Copy, Debug)]
+pub enum AfterStop {
+    /// The daemon starts again after this time.
+    Restart(Duration),
+    /// The host reboots, which takes this time.
+    Reboot(Duration),
+    /// Another host takes its place.
+    Replace,
 }

@@ -5,16 +5,17 @@ use std::{process::ExitCode, sync::Mutex, thread, time::Instant};
 use anyhow::{Result, bail};
 use clap::{Parser, ValueEnum};
 use weir_sim::{
-    floods::cases::{FloodCase, catalogue, hours, short_histories, slow_repeats},
     load::Pattern,
     mutation::Defect,
     mutations::table,
     peers::{Event, Network, Trial},
     run::{Outcome, Summary, play_all},
     settings::Settings,
-    world::World,
-    yardstick,
-    yardstick::Yardstick,
+    world::{
+        World,
+        floods::cases::{FloodCase, catalogue, hours, short_histories, slow_repeats},
+    },
+    yardstick::{self, Yardstick},
 };
 
 /// Number of known sources for which a host has room by default.

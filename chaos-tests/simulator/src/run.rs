@@ -8,8 +8,12 @@ use std::{
 use serde::Serialize;
 
 use crate::{
-    digest::Digest, faults::Faults, gates::oracle::Tally, load::Pattern, oracle::Violation,
-    settings::Settings, world::World,
+    digest::Digest,
+    faults::Faults,
+    load::Pattern,
+    oracle::Violation,
+    settings::Settings,
+    world::{World, gates::oracle::Tally},
 };
 
 /// Result of one run.

@@ -5,11 +5,7 @@ use std::time::Duration;
 use weir_coord_core::timing::Timing;
 use weir_model::Nanos;
 
-use crate::{
-    faults::{OVERLOADED_RECOVERY_TICKS, RECOVERY_TICKS},
-    load::Pattern,
-    mutation::Defect,
-};
+use crate::{load::Pattern, mutation::Defect};
 
 /// Timing of the protocol.
 pub const TIMING: Timing = Timing::DEFAULT;
@@ -22,6 +18,12 @@ pub const STEP: Duration = Duration::from_millis(10);
 
 /// Start of a run in true time, far from every value that hosts' clocks show.
 pub const START_TIME: Nanos = Nanos(1_000_000_000_000);
+
+/// Fault-free ticks after which a fleet has to work again: three leases and a session of ZooKeeper.
+pub const RECOVERY_TICKS: u64 =
+    ((3 * TIMING.lease.as_millis() + SESSION_TIMEOUT.as_millis()) / TIMING.tick.as_millis()) as u64;
+/// The same for a fleet whose reports are more than its leader can handle in each tick.
+pub const OVERLOADED_RECOVERY_TICKS: u64 = 200;
 
 /// Settings of one run.
 #[derive(Clone, Debug)]

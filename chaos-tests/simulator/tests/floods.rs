@@ -2,12 +2,14 @@
 
 use weir_sim::{
     directed::scenario,
-    floods::{
-        FloodFigures,
-        cases::{FloodCase, catalogue, hours, short_histories},
-    },
     mutation::{Defect, KernelFault},
-    world::World,
+    world::{
+        World,
+        floods::{
+            FloodFigures,
+            cases::{FloodCase, catalogue, hours, short_histories},
+        },
+    },
 };
 
 /// Room for all sources of the small runs.

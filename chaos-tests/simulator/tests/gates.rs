@@ -7,9 +7,9 @@ use weir_model::Nanos;
 use weir_sim::{
     Defect, Settings, Summary, World,
     directed::scenario,
-    gates::{limits::Customer, oracle::Tally, state::Gates},
     mutations::find_defect,
     play_all,
+    world::gates::{limits::Customer, oracle::Tally, state::Gates},
 };
 
 const THREADS: usize = 2;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use weir_coord_core::{leader::Absence, record::TermRecord};
 use weir_model::{Nanos, NodeId, Term};
-use weir_sim::{Pattern, Settings, World, churn::AfterStop};
+use weir_sim::{Pattern, Settings, World, host::AfterStop};
 
 const SEEDS: u64 = 5;
 

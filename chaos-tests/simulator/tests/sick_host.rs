@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use weir_sim::{Pattern, Settings, World, faults::RECOVERY_TICKS, sickness::Sickness};
+use weir_sim::{Pattern, Settings, World, settings::RECOVERY_TICKS, world::sickness::Sickness};
 
 const SEEDS: u64 = 4;
 /// The rows of the table: enough for every gate to own some, and to be the backup of others.

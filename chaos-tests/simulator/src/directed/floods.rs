@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use crate::{floods::cases::FloodCase, mutation::Defect, world::World};
+use crate::{
+    mutation::Defect,
+    world::{World, floods::cases::FloodCase},
+};
 
 /// Room for all sources of these runs.
 const CAPACITY: u32 = 16_384;

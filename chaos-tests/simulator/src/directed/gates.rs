@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use crate::{
-    gates::limits::{Customer, USED_PARTITIONS},
     mutation::Defect,
     settings::Settings,
-    world::World,
+    world::{
+        World,
+        gates::limits::{Customer, USED_PARTITIONS},
+    },
 };
 
 /// Returns a formed fleet after 8 s, with a gate on each host, in which only the script changes something.

@@ -1,4 +1,30 @@
 //! Event loop: hosts, network, ZooKeeper and faults on one virtual clock.
+//!
+//! The modules below this one have the other methods of [`World`]:
+//!
+//! - [`daemon`], `follower` and `member` perform the core's commands;
+//! - [`injection`], [`churn`] and `data_loss` inject faults, and `recovery` repairs them and checks guarantee 8;
+//! - [`checks`] checks the invariants in every step, independently of the protocol;
+//! - [`gates`] adds gates with request limits, their faults and their oracle;
+//! - [`floods`] sends single packets to a limit that prefers known sources, and checks its guarantees;
+//! - [`scenario`] has helpers for scripted runs.
+
+pub mod checks;
+pub mod churn;
+pub mod daemon;
+mod data_loss;
+pub mod floods;
+mod follower;
+pub mod gates;
+pub mod injection;
+pub mod keys;
+mod leader_work;
+pub mod measurement;
+mod member;
+mod recovery;
+pub mod scenario;
+pub mod sickness;
+mod strangers;
 
 use std::{
     cmp::Reverse,
@@ -13,10 +39,13 @@ use weir_model::{
     message::{FromNode, ToNode},
 };
 
-use crate::{
-    faults::{CHECKED_TICKS, Faults, RARITIES},
+use self::{
     floods::Floods,
     gates::state::{GateEvent, Gates},
+    strangers::Stranger,
+};
+use crate::{
+    faults::{CHECKED_TICKS, Faults, RARITIES},
     host::{Host, Work},
     kernel::Clock,
     limits::Policies,
@@ -27,7 +56,6 @@ use crate::{
     rng::Rng,
     settings::{START_TIME, STEP, Settings, TIMING},
     source::{Source, sources},
-    strangers::Stranger,
     zookeeper::{Answer, Request, ZooKeeper},
 };
 
@@ -156,7 +184,7 @@ pub struct World {
     /// Source of all random choices.
     pub rng: Rng,
     /// A generator for sick hosts, so that the other faults of a seed do not depend on them.
-    pub(super) sickness_rng: Rng,
+    pub(crate) sickness_rng: Rng,
     /// Hosts.
     pub hosts: Vec<Host>,
     /// Index of each host by identity, also of those that were replaced.
@@ -164,13 +192,13 @@ pub struct World {
     /// The zones of the hosts that have one, by index.
     pub zones: BTreeMap<usize, String>,
     /// The hosts whose state directories are those of another fleet.
-    pub(super) strangers: BTreeMap<usize, Stranger>,
+    pub(crate) strangers: BTreeMap<usize, Stranger>,
     /// ZooKeeper servers.
     pub zookeeper: ZooKeeper,
     /// The latest copy of their data.
-    pub(super) backup: Option<ZooKeeper>,
+    pub(crate) backup: Option<ZooKeeper>,
     /// The `term` that they have lost, with the policy of that time, until it is repaired.
-    pub(super) lost_term: Option<TermRecord>,
+    pub(crate) lost_term: Option<TermRecord>,
     /// Network.
     pub network: Network,
     /// Faults and their counts.
@@ -180,7 +208,7 @@ pub struct World {
     /// Members that the operator removes, and whether they are powered off.
     pub removals: BTreeMap<usize, bool>,
     /// Work of each host since its last tick.
-    pub(super) work: Vec<Work>,
+    pub(crate) work: Vec<Work>,
     /// Activates policies as soon as they are written, without waiting for prepared nodes.
     pub activates_at_once: bool,
     /// All policies of the run.
@@ -316,7 +344,7 @@ impl World {
     }
 
     /// Returns the number of ticks since the start.
-    pub(super) fn tick_number(&self) -> u64 {
+    pub(crate) fn tick_number(&self) -> u64 {
         ((self.now - START_TIME).as_nanos() / TIMING.tick.as_nanos()) as u64
     }
 

@@ -5,12 +5,8 @@ use std::{collections::BTreeSet, time::Duration};
 use weir_coord_core::{member::Member, record::PolicyRecord};
 use weir_model::{Nanos, PolicyVersion};
 
-use crate::{
-    host::Host,
-    kernel::Clock,
-    settings::SESSION_TIMEOUT,
-    world::{Event, World},
-};
+use super::{Event, World};
+use crate::{host::Host, kernel::Clock, settings::SESSION_TIMEOUT};
 
 impl World {
     /// Injects the faults of one tick.
@@ -173,7 +169,7 @@ impl World {
     }
 
     /// Returns a random host; leaders and voters are more likely than others.
-    pub(super) fn random_host(&mut self) -> usize {
+    pub(crate) fn random_host(&mut self) -> usize {
         let leading: Vec<usize> = (0..self.hosts.len())
             .filter(|host| self.leads(*host))
             .collect();

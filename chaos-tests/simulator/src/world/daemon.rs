@@ -12,11 +12,11 @@ use weir_coord_core::{
 };
 use weir_model::{Nanos, PolicyVersion, Term, health::boot_unix_ms, message::FromNode};
 
+use super::{Event, Message, World};
 use crate::{
     host::Daemon,
     mutation::Defect,
     settings::TIMING,
-    world::{Event, Message, World},
     zookeeper::{Answer, Request, Session},
 };
 
@@ -24,16 +24,16 @@ use crate::{
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl World {
-    pub(super) fn daemon(&mut self, host: usize) -> Option<&mut Daemon> {
+    pub(crate) fn daemon(&mut self, host: usize) -> Option<&mut Daemon> {
         self.hosts[host].daemon.as_mut()
     }
 
-    pub(super) fn local(&self, host: usize) -> Nanos {
+    pub(crate) fn local(&self, host: usize) -> Nanos {
         self.hosts[host].clock.at(self.now)
     }
 
     /// Returns the clock by which a daemon measures other hosts' leases.
-    pub(super) fn steady(&self, host: usize) -> Nanos {
+    pub(crate) fn steady(&self, host: usize) -> Nanos {
         let local = self.local(host);
         let daemon = self.hosts[host].daemon.as_ref();
         daemon.map_or(local, |daemon| daemon.pace.0.steady(local))
@@ -144,7 +144,7 @@ impl World {
     }
 
     /// Handles a request that arrives at ZooKeeper.
-    pub(super) fn handle_request(
+    pub(crate) fn handle_request(
         &mut self,
         host: usize,
         epoch: u64,
@@ -239,7 +239,7 @@ impl World {
     }
 
     /// Handles a fired watch: reads all watched data in its current state.
-    pub(super) fn handle_watch(&mut self, host: usize) {
+    pub(crate) fn handle_watch(&mut self, host: usize) {
         let node = self.hosts[host].id;
         let (record, roster) = (self.zookeeper.term.clone(), self.zookeeper.roster.clone());
         let queue_position = self.zookeeper.queue_position(node);
@@ -303,7 +303,7 @@ impl World {
     }
 
     /// Reads from ZooKeeper which policy is active and which one is next.
-    pub(super) fn read_policies(&mut self, host: usize) {
+    pub(crate) fn read_policies(&mut self, host: usize) {
         let (in_force, newest) = (self.zookeeper.in_force, self.zookeeper.document);
         let active = in_force.version;
         let Some(daemon) = self
@@ -374,11 +374,11 @@ impl World {
     }
 
     /// Returns whether a deposed leader ignores the new term for now. Safety must not depend on it.
-    pub(super) fn ignores_new_term(&mut self) -> bool {
+    pub(crate) fn ignores_new_term(&mut self) -> bool {
         self.settings.faults && !self.rng.one_in(3)
     }
 
-    pub(super) fn tick(&mut self, host: usize) {
+    pub(crate) fn tick(&mut self, host: usize) {
         self.check_clocks(host);
         if self.is_paused(host) || self.stays_outside(host) {
             return;
@@ -448,7 +448,7 @@ impl World {
         }
     }
 
-    pub(super) fn handle_answer(&mut self, host: usize, request: Request, answer: Option<Answer>) {
+    pub(crate) fn handle_answer(&mut self, host: usize, request: Request, answer: Option<Answer>) {
         match (request, answer) {
             (_, Some(Answer::Registered(session, incarnation))) => {
                 self.drive(host, |daemon, _| {
@@ -535,7 +535,7 @@ impl World {
         }
     }
 
-    pub(super) fn arrive(&mut self, from: usize, to: usize, message: Message) {
+    pub(crate) fn arrive(&mut self, from: usize, to: usize, message: Message) {
         match message {
             Message::Up(message) => self.handle_node_message(to, *message),
             Message::Down(message) => self.follow(from, to, *message),

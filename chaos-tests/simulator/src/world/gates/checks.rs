@@ -12,7 +12,7 @@ use super::{
     limits::{Customer, USED_PARTITIONS},
     state::{Process, Stage},
 };
-use crate::{faults::RECOVERY_TICKS, world::World};
+use crate::{settings::RECOVERY_TICKS, world::World};
 
 /// The time without a message of the leader after which a gate counts as cut off from it.
 const MAX_LEASE_AGE: Duration = Duration::from_millis(450);

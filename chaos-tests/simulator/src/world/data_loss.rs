@@ -4,14 +4,15 @@ use std::time::Duration;
 
 use weir_coord_core::{member::Memory, record::TermRecord, voters::has_majority_in_each};
 
-use crate::{host::Host, world::World};
+use super::World;
+use crate::host::Host;
 
 /// The shortest outage of such an ensemble: its servers stop and start.
 const MIN_OUTAGE: Duration = Duration::from_millis(1_500);
 
 impl World {
     /// Draws the backups and losses of one tick.
-    pub(super) fn inject_data_loss(&mut self) {
+    pub(crate) fn inject_data_loss(&mut self) {
         // The first policy is there from the start, but in a real fleet a leader stores it.
         if self.rng.one_in(150) && self.zookeeper.term.leader.is_some() {
             self.back_up_zookeeper();
@@ -72,7 +73,7 @@ impl World {
     }
 
     /// Returns true from a loss of data until ZooKeeper has a later term and a policy again.
-    pub(super) fn is_data_lost(&mut self) -> bool {
+    pub(crate) fn is_data_lost(&mut self) -> bool {
         let zookeeper = &self.zookeeper;
         self.lost_term.take_if(|lost| {
             let is_later = zookeeper.term.term > lost.term && !zookeeper.term.is_behind(lost);

@@ -22,10 +22,10 @@ use self::{
     judge::Judge,
     traffic::Traffic,
 };
+use super::World;
 use crate::{
     mutation::Defect,
     settings::{START_TIME, Settings},
-    world::World,
 };
 
 /// Time for the fleet to form before the first packet.

@@ -2,9 +2,13 @@
 
 use std::time::Duration;
 
-use weir_model::{Nanos, NodeId};
+use weir_model::NodeId;
 
-use crate::{settings::TIMING, world::World};
+use super::World;
+use crate::{
+    host::{AfterStop, Stop},
+    settings::TIMING,
+};
 
 /// Ticks for which a fleet has been complete and undisturbed before an autoscaler replaces a host: three leases.
 const STEADY_TICKS: u64 = 60;
@@ -12,28 +16,9 @@ const STEADY_TICKS: u64 = 60;
 /// The fewest hosts of which one can be lost for good at any time.
 const MIN_HOSTS_FOR_REPLACEMENT: usize = 3;
 
-/// An orderly stop of a host.
-#[derive(Clone, Copy, Debug)]
-pub struct Stop {
-    /// The time of the signal to its gate, which stops before its daemon.
-    from: Nanos,
-    then: AfterStop,
-}
-
-/// The fate of a host after its daemon has stopped.
-#[derive(Clone, Copy, Debug)]
-pub enum AfterStop {
-    /// The daemon starts again after this time.
-    Restart(Duration),
-    /// The host reboots, which takes this time.
-    Reboot(Duration),
-    /// Another host takes its place.
-    Replace,
-}
-
 impl World {
     /// Draws the comings and goings of one tick.
-    pub(super) fn inject_churn(&mut self) {
+    pub(crate) fn inject_churn(&mut self) {
         self.faults.steady_ticks = match self.is_steady() {
             true => self.faults.steady_ticks + 1,
             false => 0,
@@ -108,7 +93,7 @@ impl World {
     }
 
     /// Continues the orderly stops.
-    pub(super) fn advance_stops(&mut self) {
+    pub(crate) fn advance_stops(&mut self) {
         for host in 0..self.hosts.len() {
             let stop = self.hosts[host].stop.filter(|stop| stop.from <= self.now);
             let Some(Stop { then, .. }) = stop.filter(|_| !self.is_paused(host)) else {
@@ -128,7 +113,7 @@ impl World {
     }
 
     /// Ends a stop at once.
-    pub(super) fn hurry_stop(&mut self, host: usize) {
+    pub(crate) fn hurry_stop(&mut self, host: usize) {
         if let Some(stop) = self.hosts[host].stop {
             self.finish_stop(host, stop.then);
         }

@@ -10,7 +10,8 @@ use weir_model::{
     policy::Promise,
 };
 
-use crate::{host::Host, limits::Policies, settings::STEP, source::Source, world::World};
+use super::World;
+use crate::{host::Host, limits::Policies, settings::STEP, source::Source};
 
 /// Ticks between two reports of heavy keys by a host.
 const HEAVY_KEY_REPORT_TICKS: u64 = 5;
@@ -116,7 +117,7 @@ impl Host {
 
 impl World {
     /// Sends the traffic of all sources to every powered host.
-    pub(super) fn offer_keys(&mut self, tick: u64) {
+    pub(crate) fn offer_keys(&mut self, tick: u64) {
         let hosts = self.hosts.len();
         for source in &mut self.sources {
             for (index, host) in self.hosts.iter_mut().enumerate() {
@@ -140,7 +141,7 @@ impl World {
 
     /// Checks guarantee 1 for each key at its receiver. For an elastic key it starts when every host uses the
     /// key's grant.
-    pub(super) fn check_keys(&mut self) {
+    pub(crate) fn check_keys(&mut self) {
         let drain = STEP.as_secs_f64() * (1.0 + f64::from(DRIFT_PER_MILLE) / 1_000.0);
         let hosts = self.hosts.len();
         let mut found = None;

@@ -4,7 +4,8 @@ use std::{collections::BTreeSet, time::Duration};
 
 use weir_model::Nanos;
 
-use crate::{limit::FINEST, settings::START_TIME, world::World};
+use super::World;
+use crate::{limit::FINEST, settings::START_TIME};
 
 impl World {
     /// Runs until `ms` milliseconds after the start, or until the first violation.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use weir_model::health::FleetClock;
 
-use crate::world::World;
+use super::World;
 
 /// The time that a write takes on a slow disk: two syncs of 0.6 s.
 const SLOW_WRITE: Duration = Duration::from_millis(1_200);
@@ -45,7 +45,7 @@ impl Sickness {
 
 impl World {
     /// Draws the sickness of one tick.
-    pub(super) fn inject_sickness(&mut self) {
+    pub(crate) fn inject_sickness(&mut self) {
         let rng = &mut self.sickness_rng;
         if !rng.one_in(100 * self.faults.rarity.min(4)) {
             return;

@@ -1,11 +1,11 @@
 //! Measures a run while it goes on.
 
+use super::World;
 use crate::{
     fairness::max_min,
     figures::FORMATION_MS,
     load::Pattern,
     settings::{STEP, TIMING},
-    world::World,
 };
 
 /// Ticks after a shift of demand that do not count for utilisation.
@@ -17,7 +17,7 @@ const TOLERANCE: f64 = 0.05;
 
 impl World {
     /// Updates the figures after a step; most change once a tick.
-    pub(super) fn update_figures(&mut self) {
+    pub(crate) fn update_figures(&mut self) {
         let steps_per_tick = (TIMING.tick.as_nanos() / STEP.as_nanos()) as u64;
         let step = self.oracle.steps;
         let is_formed = step * (STEP.as_millis() as u64) >= FORMATION_MS;

@@ -3,11 +3,11 @@
 use weir_coord_core::timing::DRIFT_PER_MILLE;
 use weir_model::{Amount, Generation, NodeId, Term, Units, UnitsPerSecond, message::ProposalId};
 
+use super::World;
 use crate::{
     host::Host,
     limit::{FINEST, SCALE},
     settings::{STEP, TIMING},
-    world::World,
 };
 
 impl World {
@@ -67,7 +67,7 @@ impl World {
     }
 
     /// Checks I1: all kernels together may spend at most the budget.
-    pub(super) fn check_budget(&mut self) {
+    pub(crate) fn check_budget(&mut self) {
         for (number, limit) in self.policy.limits.iter().enumerate() {
             let mut total = Amount::ZERO;
             for host in self.hosts.iter().filter(|host| host.is_powered) {
@@ -86,7 +86,7 @@ impl World {
     }
 
     /// Checks I1 after a grant was installed.
-    pub(super) fn check_budget_after_install(&mut self) {
+    pub(crate) fn check_budget_after_install(&mut self) {
         // Between two steps only installations raise the sum, by at most their differences. The exact sum is
         // needed only if that bound is too high.
         self.oracle.figures.installs += 1;
@@ -216,7 +216,7 @@ impl World {
     }
 
     /// Checks I2: a majority has accepted each committed proposal.
-    pub(super) fn check_commit(&mut self, host: usize, term: Term, committed: Generation) {
+    pub(crate) fn check_commit(&mut self, host: usize, term: Term, committed: Generation) {
         if committed == Generation(0) {
             return;
         }
@@ -256,7 +256,7 @@ impl World {
     }
 
     /// Checks I5: promised terms and accepted proposals never go back within an incarnation.
-    pub(super) fn check_follower(&mut self, host: usize) {
+    pub(crate) fn check_follower(&mut self, host: usize) {
         let host_state = &mut self.hosts[host];
         let Some(follower) = host_state.follower() else {
             return;

@@ -8,7 +8,8 @@ use weir_coord_core::{
 };
 use weir_model::{FleetId, Nanos, NodeId};
 
-use crate::{disk::Disk, world::World};
+use super::World;
+use crate::disk::Disk;
 
 /// The identities of this fleet and of the other one.
 const FLEETS: [FleetId; 2] = [
@@ -47,7 +48,7 @@ impl World {
     }
 
     /// Takes the next step of a stranger, as the ZooKeeper shell does. Returns false for other hosts.
-    pub(super) fn stays_outside(&mut self, host: usize) -> bool {
+    pub(crate) fn stays_outside(&mut self, host: usize) -> bool {
         let Some(Stranger { home, since }) = self.strangers.get(&host) else {
             return false;
         };

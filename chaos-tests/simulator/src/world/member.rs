@@ -13,17 +13,17 @@ use weir_model::{
     message::{FromNode, ToNode},
 };
 
+use super::{Message, World};
 use crate::{
     host::{Daemon, PendingTakeOver},
     mutation::Defect,
-    world::{Message, World},
     zookeeper::Request,
 };
 
 impl World {
     /// Passes something to a host's member, performs its outputs, and returns its result. Returns `None` without a
     /// daemon.
-    pub(super) fn drive<T>(
+    pub(crate) fn drive<T>(
         &mut self,
         host: usize,
         change: impl FnOnce(&mut Daemon, Nanos) -> T,
@@ -122,7 +122,7 @@ impl World {
     }
 
     /// Continues a take-over with the current content of `term`.
-    pub(super) fn write_term(
+    pub(crate) fn write_term(
         &mut self,
         host: usize,
         stored: &TermRecord,
@@ -162,14 +162,14 @@ impl World {
         );
     }
 
-    pub(super) fn take_over_failed(&mut self, host: usize) {
+    pub(crate) fn take_over_failed(&mut self, host: usize) {
         self.drive(host, |daemon, now| {
             daemon.pending_take_over = None;
             daemon.member.take_over_failed(false, now);
         });
     }
 
-    pub(super) fn begin_term(&mut self, host: usize, record: TermRecord, inherited: Inherited) {
+    pub(crate) fn begin_term(&mut self, host: usize, record: TermRecord, inherited: Inherited) {
         let table = inherited.partitions.as_ref();
         let lineage = &mut self.gates.oracle.lineage;
         lineage.record_take_over(record.term, table, self.now);
@@ -181,7 +181,7 @@ impl World {
     }
 
     /// Passes the outcome of a write in `term` to the leader.
-    pub(super) fn handle_outcome(
+    pub(crate) fn handle_outcome(
         &mut self,
         host: usize,
         term: Term,
@@ -195,7 +195,7 @@ impl World {
         }
     }
 
-    pub(super) fn handle_node_message(&mut self, host: usize, message: FromNode) {
+    pub(crate) fn handle_node_message(&mut self, host: usize, message: FromNode) {
         let Some(term) = self.hosts[host].leader().map(Leader::term) else {
             return;
         };
@@ -229,7 +229,7 @@ impl World {
     }
 
     /// Answers another host's question about the leader of a term.
-    pub(super) fn answer(&mut self, host: usize, asking: usize, term: Term) {
+    pub(crate) fn answer(&mut self, host: usize, asking: usize, term: Term) {
         let (voter, steady) = (self.hosts[host].id, self.steady(host));
         if let Some(member) = self.daemon(host).map(|daemon| &daemon.member)
             && member.term().is_some()

@@ -5,12 +5,8 @@ use std::time::Duration;
 use weir_coord_core::voters::has_majority_in_each;
 use weir_model::{Amount, Nanos};
 
-use crate::{
-    host::Daemon,
-    limit::FINEST,
-    settings::TIMING,
-    world::{Event, World},
-};
+use super::{Event, World};
+use crate::{host::Daemon, limit::FINEST, settings::TIMING};
 
 /// Maximum number of ticks with a quarter of the budget idle after a recovery. Budget that moves between
 /// hosts is unused for an instant.
@@ -60,7 +56,7 @@ impl World {
     }
 
     /// Checks that the fleet works again: a leader commits, every member follows it, and the budget is used.
-    pub(super) fn check_recovery(&mut self, tick: u64) {
+    pub(crate) fn check_recovery(&mut self, tick: u64) {
         let calm_from = self.faults.calm_from_tick;
         if calm_from.is_none_or(|ceased| tick < ceased + self.settings.recovery_ticks()) {
             return;

@@ -3,15 +3,12 @@
 use weir_coord_core::{follower::Command, host::HostLimits, member::HostUpdate};
 use weir_model::{Amount, Nanos, health::FleetClock, message::ToNode};
 
-use crate::{
-    limit::FINEST,
-    machine::Machine,
-    world::{Event, Message, World},
-};
+use super::{Event, Message, World};
+use crate::{limit::FINEST, machine::Machine};
 
 impl World {
     /// Passes something to the limits of a host's daemon, and returns the result. Returns `None` without a daemon.
-    pub(super) fn drive_limits<T>(
+    pub(crate) fn drive_limits<T>(
         &mut self,
         host: usize,
         change: impl FnOnce(&mut HostLimits, &mut Machine, Nanos) -> T,
@@ -24,7 +21,7 @@ impl World {
     }
 
     /// Applies a change that the member returned for its host.
-    pub(super) fn update_host(&mut self, host: usize, update: HostUpdate) {
+    pub(crate) fn update_host(&mut self, host: usize, update: HostUpdate) {
         if matches!(update, HostUpdate::ForgetTerm(_)) {
             self.hosts[host].seen = Default::default();
         }
@@ -37,13 +34,13 @@ impl World {
     }
 
     /// Saves the records that a daemon has read from ZooKeeper.
-    pub(super) fn save_memory(&mut self, host: usize) {
+    pub(crate) fn save_memory(&mut self, host: usize) {
         if let Some(memory) = self.daemon(host).and_then(|daemon| daemon.member.memory()) {
             self.drive_limits(host, |_, machine, _| machine.save_memory(memory));
         }
     }
 
-    pub(super) fn follow(&mut self, from: usize, to: usize, message: ToNode) {
+    pub(crate) fn follow(&mut self, from: usize, to: usize, message: ToNode) {
         let (steady, epoch) = (self.steady(to), self.hosts[to].epoch);
         let Some(daemon) = self.hosts[to].daemon.as_mut() else {
             return;
@@ -85,7 +82,7 @@ impl World {
     }
 
     /// Appends a follower's commands to the queue.
-    pub(super) fn collect(&mut self, host: usize, reply_to: usize) {
+    pub(crate) fn collect(&mut self, host: usize, reply_to: usize) {
         let Some(daemon) = self.daemon(host) else {
             return;
         };
@@ -95,7 +92,7 @@ impl World {
     }
 
     /// Performs queued commands. A daemon may be paused between any two of them.
-    pub(super) fn resume(&mut self, host: usize) {
+    pub(crate) fn resume(&mut self, host: usize) {
         while let Some((command, reply_to)) = self
             .daemon(host)
             .and_then(|daemon| daemon.stalled.pop_front())

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use weir_model::message::FromNode;
 
-use crate::world::World;
+use super::World;
 
 impl World {
     /// Counts the work for a message to a leader. Later messages have to wait for its end; ticks do not.
-    pub(super) fn add_work(&mut self, host: usize, message: &FromNode) {
+    pub(crate) fn add_work(&mut self, host: usize, message: &FromNode) {
         let cost = self.settings.work_per_report;
         if matches!(message, FromNode::Report(_)) && !cost.is_zero() {
             let work = &mut self.work[host];
@@ -19,7 +19,7 @@ impl World {
     }
 
     /// Returns the work since the last tick.
-    pub(super) fn take_work(&mut self, host: usize) -> Duration {
+    pub(crate) fn take_work(&mut self, host: usize) -> Duration {
         std::mem::take(&mut self.work[host].since_tick)
     }
 }
