@@ -6,29 +6,9 @@
 use weir_abi::{Connection, ConnectionKey};
 
 use crate::{
-    environment::Environment,
+    environment::{Environment, Origin, Socket},
     packet::{Packet, Transport, flag, protocol},
 };
-
-/// The kind of socket that receives a TCP segment or a UDP datagram.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Socket {
-    /// There is none.
-    None,
-    /// It accepts packets from any sender.
-    Listening,
-    /// It is connected to the sender, or is connecting or closing.
-    Connected,
-}
-
-/// The place at which a connection began.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Origin {
-    /// A socket of the host.
-    Host,
-    /// An interface of `inside`.
-    Inside,
-}
 
 /// A port to which no socket is connected, so that a lookup with it finds only a listening one.
 const NO_PEER: u16 = 0;

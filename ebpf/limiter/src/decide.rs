@@ -16,7 +16,7 @@ use crate::{
     essential::{is_answer, is_essential},
     fragments::{Datagram, DatagramKey},
     frame::through_memory,
-    key_check::KeyRequest,
+    key_request::KeyRequest,
     management::{Management, management},
     matching::{applies, tokens, units},
     packet::{Address, Packet, Transport},

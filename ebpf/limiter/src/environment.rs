@@ -9,21 +9,39 @@ use weir_bucket::{KeyTable, KnownLineRef, LimitRef};
 
 use crate::{
     clock::Clock,
-    connections::{Origin, Socket, find_origin},
-    decide::{FindNext, find_first_limits},
     fragments::{Datagram, DatagramKey},
-    key_check::KeyRequest,
-    known::look_up_source,
+    key_request::KeyRequest,
     packet::{Address, Packet},
     packet_state::PacketState,
-    planning::make_plan,
-    prepaid::charge_ahead,
     prepaid_tokens::PrepaidTokens,
 };
+
+/// The kind of socket that receives a TCP segment or a UDP datagram.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Socket {
+    /// There is none.
+    None,
+    /// It accepts packets from any sender.
+    Listening,
+    /// It is connected to the sender, or is connecting or closing.
+    Connected,
+}
+
+/// The place at which a connection began.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// A socket of the host.
+    Host,
+    /// An interface of `inside`.
+    Inside,
+}
 
 /// Access to clocks and maps for the decision.
 ///
 /// Lookups return `None` for a missing entry. Counters are those of the current CPU.
+///
+/// Some steps of the decision are called through this trait, so that the kernel program can make each a function that
+/// the verifier checks only once.
 pub trait Environment: Clock {
     /// The buckets of keyed limits, and the memory access for all buckets.
     type Keys: KeyTable;
@@ -129,54 +147,24 @@ pub trait Environment: Clock {
     /// combination of the matches' answers separately, and give up.
     fn with_state<R>(&self, act: impl FnOnce(&mut PacketState) -> R) -> Option<R>;
 
-    /// Calls [`look_up_source`]. `state` must be that of [`Self::with_state`].
-    fn look_up_source(&self, state: &mut PacketState) -> bool
-    where
-        Self: Sized,
-    {
-        look_up_source(self, state)
-    }
+    /// Calls [`look_up_source`](crate::look_up_source). `state` must be that of [`Self::with_state`].
+    fn look_up_source(&self, state: &mut PacketState) -> bool;
 
-    /// Calls [`find_origin`]. `packet` must be that of [`Self::with_state`].
-    fn find_origin(&self, packet: &Packet) -> Option<Origin>
-    where
-        Self: Sized,
-    {
-        find_origin(self, packet)
-    }
+    /// Calls [`find_origin`](crate::find_origin). `packet` must be that of [`Self::with_state`].
+    fn find_origin(&self, packet: &Packet) -> Option<Origin>;
 
     /// Calls [`KeyRequest::check_both_lines`].
     fn check_both_lines(&self, request: KeyRequest, now: u64, options: u32) -> u64 {
         request.check_both_lines(self.keys(), now, options)
     }
-    /// Calls [`charge_ahead`]. `tokens` must be those of [`Self::with_state`].
-    fn charge_ahead(&self, rule: u32, now: u64, tokens: &mut PrepaidTokens)
-    where
-        Self: Sized,
-    {
-        charge_ahead(self, rule, now, tokens);
-    }
-    /// Calls [`make_plan`]. `state` must be that of [`Self::with_state`].
-    fn make_plan(&self, generation: u64, state: &mut PacketState)
-    where
-        Self: Sized,
-    {
-        make_plan(self, generation, state);
-    }
-    /// Calls [`find_first_limits`]. `state` must be that of [`Self::with_state`].
-    fn find_first_limits(&self, state: &mut PacketState) -> bool
-    where
-        Self: Sized,
-    {
-        find_first_limits(self, state)
-    }
-    /// Repeats [`FindNext`]. `state` must be that of [`Self::with_state`].
-    fn find_limits(&self, count: u32, state: &mut PacketState)
-    where
-        Self: Sized,
-    {
-        self.repeat::<FindNext>(count, state);
-    }
+    /// Calls [`charge_ahead`](crate::charge_ahead). `tokens` must be those of [`Self::with_state`].
+    fn charge_ahead(&self, rule: u32, now: u64, tokens: &mut PrepaidTokens);
+    /// Calls [`make_plan`](crate::make_plan). `state` must be that of [`Self::with_state`].
+    fn make_plan(&self, generation: u64, state: &mut PacketState);
+    /// Calls [`find_first_limits`](crate::find_first_limits). `state` must be that of [`Self::with_state`].
+    fn find_first_limits(&self, state: &mut PacketState) -> bool;
+    /// Repeats [`FindNext`](crate::FindNext). `state` must be that of [`Self::with_state`].
+    fn find_limits(&self, count: u32, state: &mut PacketState);
 
     /// Runs a turn for each number below `count`, until one returns false. The verifier checks such
     /// a turn once, for any count.

@@ -11,8 +11,8 @@ use core::hint::cold_path;
 use weir_bucket::{Entitlement, KeyTable, Memory, charge};
 
 use crate::{
-    connections::{Origin, reply_to},
-    environment::Environment,
+    connections::reply_to,
+    environment::{Environment, Origin},
     packet::{Address, Family, Packet, Transport, protocol},
     packet_state::PacketState,
 };

@@ -1,7 +1,5 @@
 //! Access to the bytes of a frame.
 
-use crate::parse::is_quic_initial;
-
 /// The bytes of a frame, starting with the Ethernet header.
 pub trait Frame {
     /// Returns the length of the whole frame in bytes, without check sequence.
@@ -68,6 +66,31 @@ impl Frame for &[u8] {
 
     fn without(&self, bytes: usize) -> Self {
         self.get(bytes..).unwrap_or_default()
+    }
+}
+
+/// Returns true if a payload begins like a QUIC Initial packet, version 1 or 2: the two highest
+/// bits of the long header, the type, then the version.
+#[inline(always)]
+pub(crate) fn is_quic_initial(frame: &impl Frame, offset: usize) -> bool {
+    const INITIAL_V1: u16 = 0xc000;
+    const INITIAL_V2: u16 = 0xd06b;
+    // The lower bits of the first byte are protected. The last byte of the version is the first one
+    // of the third half.
+    let Some(first) = frame.half(offset) else {
+        return false;
+    };
+    let (second, last) = match first & 0xf0ff {
+        INITIAL_V1 => (0, 0x01),
+        INITIAL_V2 => (0x3343, 0xcf),
+        _ => return false,
+    };
+    if frame.half(offset + 2) != Some(second) {
+        return false;
+    }
+    match frame.half(offset + 4) {
+        Some(third) => third >> 8 == last,
+        None => false,
     }
 }
 

@@ -10,8 +10,8 @@ use core::hint::cold_path;
 use weir_abi::maps;
 
 use crate::{
-    connections::{Origin, reply_to},
-    environment::Environment,
+    connections::reply_to,
+    environment::{Environment, Origin},
     packet::{Packet, Transport, protocol},
 };
 

@@ -8,7 +8,7 @@ use weir_abi::{
 use crate::{
     clock::ClockReading,
     flow_cache::{Flow, FlowCache},
-    key_check::KeyRequest,
+    key_request::KeyRequest,
     packet::Packet,
     prepaid_tokens::PrepaidTokens,
     sampler::Sampler,

@@ -7,7 +7,7 @@
 use core::hint::cold_path;
 
 use crate::{
-    frame::{Frame, MAX_OFFSET, through_memory},
+    frame::{Frame, MAX_OFFSET, is_quic_initial, through_memory},
     link::{ETHERNET_BYTES, IPV4, IPV6, Link, link},
     packet::{Address, Family, Packet, Transport, protocol},
 };
@@ -308,31 +308,6 @@ fn upper(frame: &impl Frame, offset: usize, protocol: u8, packet: &mut Packet) -
 #[inline(always)]
 fn tcp_flags(frame: &impl Frame, offset: usize) -> Option<u8> {
     Some(frame.half(offset + 12)?.to_be_bytes()[1])
-}
-
-/// Returns true if a payload begins like a QUIC Initial packet, version 1 or 2: the two highest
-/// bits of the long header, the type, then the version.
-#[inline(always)]
-pub(crate) fn is_quic_initial(frame: &impl Frame, offset: usize) -> bool {
-    const INITIAL_V1: u16 = 0xc000;
-    const INITIAL_V2: u16 = 0xd06b;
-    // The lower bits of the first byte are protected. The last byte of the version is the first one
-    // of the third half.
-    let Some(first) = frame.half(offset) else {
-        return false;
-    };
-    let (second, last) = match first & 0xf0ff {
-        INITIAL_V1 => (0, 0x01),
-        INITIAL_V2 => (0x3343, 0xcf),
-        _ => return false,
-    };
-    if frame.half(offset + 2) != Some(second) {
-        return false;
-    }
-    match frame.half(offset + 4) {
-        Some(third) => third >> 8 == last,
-        None => false,
-    }
 }
 
 const _: () = assert!(

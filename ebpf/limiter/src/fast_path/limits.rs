@@ -10,7 +10,7 @@ use crate::{
     clock::MAX_AGE_NS,
     environment::Environment,
     flow_cache::PlannedLimit,
-    key_check::KeyRequest,
+    key_request::KeyRequest,
     matching::{tokens, units},
     packet::Packet,
     packet_state::{Match, Verdict},

@@ -20,7 +20,7 @@ use weir_limiter::{
     decide, decide_fast, make_plan, parse,
 };
 
-use super::{START, table::Table};
+use super::{START, direct_steps::direct_steps, table::Table};
 
 /// Returns a rule for every packet.
 pub fn any() -> Rule {
@@ -309,6 +309,8 @@ impl<M: Memory> Clock for Host<M> {
 
 impl<M: Memory> Environment for Host<M> {
     type Keys = Table<M>;
+
+    direct_steps!();
 
     fn generation(&self) -> u64 {
         self.generation

@@ -5,6 +5,7 @@
 #[path = "../../../../bucket/tests/support/mod.rs"]
 mod bucket;
 pub mod corpus;
+mod direct_steps;
 pub mod frames;
 pub mod host;
 

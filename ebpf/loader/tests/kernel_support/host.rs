@@ -26,7 +26,7 @@ use weir_model::{
     prefix::Prefix,
 };
 
-use super::table::Table;
+use super::{direct_steps::direct_steps, table::Table};
 
 pub struct HostKernel {
     pub now: u64,
@@ -340,6 +340,8 @@ impl Clock for HostKernel {
 
 impl Environment for HostKernel {
     type Keys = Table;
+
+    direct_steps!();
 
     fn generation(&self) -> u64 {
         0

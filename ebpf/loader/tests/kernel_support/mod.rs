@@ -5,6 +5,8 @@
 #![allow(missing_docs, unreachable_pub)]
 
 pub mod arms;
+#[path = "../../../limiter/tests/support/direct_steps.rs"]
+mod direct_steps;
 pub mod frames;
 pub mod host;
 pub mod peer;
