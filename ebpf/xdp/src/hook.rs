@@ -1,51 +1,14 @@
 //! The steps of a decision, which are the same at XDP and at tc.
 
-use weir_limiter::{Frame as _, Merging, Origin, Packet, Parsed};
+use weir_limiter::{Frame as _, Merging, Origin, Parsed};
 
 use crate::{
-    environment::Surroundings,
-    frame::{LinearFrame, ScatteredFrame},
-    global::with_state,
+    context::{Context, FROM_HOST, FROM_INSIDE},
+    environment::{Surroundings, global::with_state},
 };
 
-/// The kernel's context of a packet at one hook.
-pub(crate) trait Context: GlobalFunctions {
-    /// The program's result for a packet that passes.
-    const PASS: u32;
-    /// The program's result for a packet that is dropped.
-    const DROP: u32;
-
-    /// Returns the frame if the fast path can read it, and if it is not merged.
-    fn regular(self) -> Option<LinearFrame>;
-
-    /// Parses any frame.
-    fn parse(self, packet: &mut Packet) -> Parsed;
-
-    /// Returns the frame for reads through the kernel. Its beginning is that of the last copy on this CPU.
-    fn scattered(self) -> Option<ScatteredFrame<Self>>;
-
-    /// Copies bytes of the packet. Returns false if it is too short.
-    ///
-    /// # Safety
-    ///
-    /// `to` has room for `bytes` bytes.
-    unsafe fn load_bytes(self, offset: u32, to: *mut u8, bytes: u32) -> bool;
-}
-
-/// The [global functions](crate::global) that take a context. The verifier demands its exact type in their signatures,
-/// so [`global_functions`] defines them once for each hook.
-pub(crate) trait GlobalFunctions: Copy {
-    fn fast_path(self) -> u32;
-    fn parse_into_state(self) -> u32;
-    fn general_path(self, parsed: u32) -> u32;
-    fn find_limits(self, count: u32) -> u32;
-    fn find_origin(self) -> u32;
-    fn unmerge(self, packets: u32, payload_bytes: u32) -> u32;
-    fn has_quic_initial(self, offset: u32) -> u32;
-    fn pointer(self) -> *mut core::ffi::c_void;
-}
-
-/// Implements [`GlobalFunctions`] for a type of context. The prefix keeps the names of the functions apart.
+/// Implements [`GlobalFunctions`](crate::context::GlobalFunctions) for a type of context. The prefix keeps the names of
+/// the functions apart.
 macro_rules! global_functions {
     ($context:ty, $prefix:literal) => {
         global_functions!($context, $prefix:
@@ -62,7 +25,7 @@ macro_rules! global_functions {
             }
         )*
 
-        impl $crate::hook::GlobalFunctions for $context {
+        impl $crate::context::GlobalFunctions for $context {
             $(
                 #[inline(always)]
                 fn $name(self, $($argument: u32),*) -> u32 {
@@ -128,10 +91,6 @@ pub(crate) fn find_limits<C: Context>(context: C, count: u32) -> u32 {
         0
     })
 }
-
-/// The results of [`find_origin`]; 0 is for no reply.
-pub(crate) const FROM_HOST: u32 = 1;
-pub(crate) const FROM_INSIDE: u32 = 2;
 
 #[inline(always)]
 pub(crate) fn find_origin<C: Context>(context: C) -> u32 {

@@ -10,12 +10,11 @@
 #![feature(core_intrinsics, asm_experimental_arch)]
 #![allow(internal_features)]
 
+mod context;
 mod counters;
 mod egress;
 mod environment;
 mod estimate;
-mod frame;
-mod global;
 mod hook;
 mod kernel_memory;
 mod maps;

@@ -1,6 +1,7 @@
 //! Requests to `install` and `sweep`, in the data of test-runs.
 //!
-//! The verifier walks through every round of a loop, so the body of each loop is a [global function](crate::global).
+//! The verifier walks through every round of a loop, so the body of each loop is a
+//! [global function](crate::environment::global).
 
 use core::hint::black_box;
 

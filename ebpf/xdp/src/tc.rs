@@ -13,9 +13,12 @@ use aya_ebpf::{
 use weir_limiter::{Frame as _, Merging, Packet, Parsed};
 
 use crate::{
+    context::{
+        Context,
+        frame::{COPIED, ETHERNET_BYTES, ETHERTYPE, LinearFrame, ScatteredFrame},
+    },
     estimate::{USUAL_BYTES, estimate_merging},
-    frame::{COPIED, ETHERNET_BYTES, ETHERTYPE, LinearFrame, ScatteredFrame},
-    hook::{Context, global_functions},
+    hook::global_functions,
 };
 
 /// The kernel keeps the offset of the network header in 16 bits.
@@ -85,7 +88,7 @@ impl Context for *mut __sk_buff {
 
 /// Returns the number of bytes before the network header. The context lacks it, and the content of a packet must not
 /// decide it. But a read relative to that header succeeds exactly up to the end of the linear part, so a binary search
-/// finds it. It is a [global function](crate::global).
+/// finds it. It is a [global function](crate::environment::global).
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn weir_network_offset(context: *mut __sk_buff) -> u32 {

@@ -10,9 +10,12 @@ use aya_ebpf::{
 use weir_limiter::{Merging, Packet, Parsed, parse};
 
 use crate::{
+    context::{
+        Context,
+        frame::{COPIED, LinearFrame, ScatteredFrame},
+    },
     estimate::{USUAL_BYTES, estimate_merging},
-    frame::{COPIED, LinearFrame, ScatteredFrame},
-    hook::{Context, global_functions},
+    hook::global_functions,
     maps,
 };
 

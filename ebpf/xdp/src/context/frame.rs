@@ -8,11 +8,9 @@ use core::{
 
 use weir_limiter::{Frame, Merging, Packet, Parsed, parse};
 
+use super::Context;
 pub(crate) use crate::maps::COPIED;
-use crate::{
-    hook::Context,
-    maps::{self, BEGINNING_BYTES},
-};
+use crate::maps::{self, BEGINNING_BYTES};
 
 pub(crate) const ETHERNET_BYTES: usize = 14;
 /// The offset of the EtherType.

@@ -9,7 +9,7 @@ use core::ptr;
 use aya_ebpf::bindings::xdp_md;
 use weir_limiter::{Environment as _, KeyRequest, PacketState};
 
-use crate::environment::{Maps, Surroundings};
+use super::{Maps, Surroundings};
 
 /// The surroundings of code that never looks at the packet's context, and so serves both hooks. The verifier would refuse
 /// any use of this one.

@@ -1,5 +1,7 @@
 //! Access to maps and clock in the kernel.
 
+pub(crate) mod global;
+
 use core::{
     ffi::c_void,
     hint::black_box,
@@ -22,8 +24,8 @@ use weir_limiter::{
 };
 
 use crate::{
-    counters, global,
-    hook::{Context, FROM_HOST, FROM_INSIDE},
+    context::{Context, FROM_HOST, FROM_INSIDE},
+    counters,
     kernel_memory::KernelMemory,
     maps, sockets,
 };
