@@ -26,6 +26,7 @@ use super::{
     store::{MAX_ATTEMPTS, RequestsStore, contended},
 };
 use crate::zookeeper::{
+    leader_term::ANY_VERSION,
     path::API_KEYS,
     policy::{PolicyError, json, unread},
     table::in_background,
@@ -164,21 +165,12 @@ impl RequestsStore {
 
     /// Makes an operator's change. It conflicts only with changes of the same znodes, and is repeated after them.
     async fn change_keys(&self, mut set: KeySet, wanted: Wanted) -> Result<(), PolicyError> {
-        let options = self.persistent();
-        let record = json(&DirectoryRecord::default());
+        let record = DirectoryRecord::default();
         let moves = set.moves_at(set.count_with(&wanted));
         'attempts: for _ in 0..MAX_ATTEMPTS {
             for writes in set.transactions(wanted.clone(), moves)? {
-                let written = self.write(|writer| {
-                    match set.directory.version {
-                        Some(_) => writer.add_set_data(API_KEYS, &record, None)?,
-                        None => writer.add_create(API_KEYS, &record, &options)?,
-                    }
-                    writes
-                        .iter()
-                        .try_for_each(|write| write.add_to(writer, &options))
-                });
-                if !written.await? {
+                let version = set.directory.version.and(Some(ANY_VERSION));
+                if !self.commit_keys(&record, version, &writes).await? {
                     set = self.keys(&set).await?;
                     let is_taken =
                         |key: &ApiKey| set.find(&key.id()).is_some_and(|other| other != key);
@@ -227,24 +219,36 @@ impl RequestsStore {
         let mut transactions =
             Vec::from_iter(transactions.into_iter().map(|writes| (writes, unfinished)));
         transactions.push(last);
-        let options = self.persistent();
         let mut version = directory.version;
         for (writes, recovered_from_ms) in transactions {
-            let record = json(&DirectoryRecord { recovered_from_ms });
-            let written = self.write(|writer| {
-                match version {
-                    Some(_) => writer.add_set_data(API_KEYS, &record, version)?,
-                    None => writer.add_create(API_KEYS, &record, &options)?,
-                }
-                writes
-                    .iter()
-                    .try_for_each(|write| write.add_to(writer, &options))
-            });
-            if !written.await? {
+            let record = DirectoryRecord { recovered_from_ms };
+            if !self.commit_keys(&record, version, &writes).await? {
                 return Ok(false);
             }
             version = Some(version.map_or(0, |version| version.wrapping_add(1)));
         }
         Ok(true)
+    }
+
+    /// Makes one transaction of `writes` and the directory's record. That replaces `version`, or creates the directory
+    /// if there is none. Returns false if another write came between.
+    async fn commit_keys(
+        &self,
+        record: &DirectoryRecord,
+        version: Option<i32>,
+        writes: &[Write],
+    ) -> Result<bool, PolicyError> {
+        let options = self.persistent();
+        let record = json(record);
+        self.write(|writer| {
+            match version {
+                Some(_) => writer.add_set_data(API_KEYS, &record, version)?,
+                None => writer.add_create(API_KEYS, &record, &options)?,
+            }
+            writes
+                .iter()
+                .try_for_each(|write| write.add_to(writer, &options))
+        })
+        .await
     }
 }
