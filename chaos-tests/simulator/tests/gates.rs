@@ -43,19 +43,6 @@ fn wait(world: &mut World, ms: u64) {
     world.assert_kept();
 }
 
-/// Runs until a condition holds, and returns the milliseconds that this took.
-fn time_until(world: &mut World, condition: impl Fn(&mut World) -> bool) -> u64 {
-    let start = world.elapsed_ms();
-    while !condition(world) {
-        assert!(
-            world.elapsed_ms() < start + 20_000,
-            "the condition never holds"
-        );
-        wait(world, 5);
-    }
-    world.elapsed_ms() - start
-}
-
 /// Sends the newest serving gate a request, and returns the verdict and the count before it.
 fn ask(world: &mut World, customer: Customer, hits: u64) -> (Verdict, u64) {
     let mut gates = world.gates.processes.iter();
@@ -127,7 +114,7 @@ fn the_host_with_all_requests_soon_owns_all_partitions() {
         let mut world = fleet(seed, 3, PARTITIONS);
         world.gates.entrance = Some(1);
         let gate = world.gates.on(1)[0];
-        let ms = time_until(&mut world, |world| {
+        let ms = world.time_until(|world| {
             let figures = world.gates.processes[&gate]
                 .engine
                 .statistics(world.gate_time(1));
@@ -159,9 +146,7 @@ fn a_failed_owner_is_replaced_in_time_and_loses_no_hit() {
             } else {
                 world.kill_gate(owner, LONG);
             }
-            slowest = slowest.max(time_until(&mut world, |world| {
-                !world.owners(partition).is_empty()
-            }));
+            slowest = slowest.max(world.time_until(|world| !world.owners(partition).is_empty()));
             wait(&mut world, 50);
             assert_eq!(ask(&mut world, customer, 1), (Verdict::Within, count + 1));
         }
@@ -187,9 +172,9 @@ fn a_lost_hand_over_soon_has_an_owner_that_waits_for_its_slots() {
         let (mut world, [(owner, from), (backup, to)]) = idle_fleet(seed);
         world.cut_gates(from, to, Duration::from_millis(250));
         world.leave_gate(owner);
-        time_until(&mut world, |world| world.owners(0).is_empty());
+        world.time_until(|world| world.owners(0).is_empty());
         world.close_link(backup, owner);
-        let ms = time_until(&mut world, |world| !world.owners(0).is_empty());
+        let ms = world.time_until(|world| !world.owners(0).is_empty());
         assert!(ms <= 300, "seed {seed}: {ms} ms without an owner");
         // The granted slots were lost too, and the owner learns them from their renewals.
         let customer = Customer::of("roomy slots", 0);
@@ -209,7 +194,7 @@ fn a_complete_next_backup_replaces_a_silent_backup_at_once() {
         world.separate_gates(from, to..to + 1, LONG);
         wait(&mut world, 600);
         world.leave_gate(backup);
-        let ms = time_until(&mut world, |world| {
+        let ms = world.time_until(|world| {
             let row = world.row(0).expect("there is a table");
             row.backup.is_some_and(|one| one.gate.id != backup)
         });
@@ -247,7 +232,7 @@ fn a_power_cut_of_all_hosts_costs_a_strict_quota_one_step_at_most() {
     let customer = Customer::of("strict day", 0);
     let (_, count) = ask(&mut world, customer, 1);
     (0..3).for_each(|host| world.kill(host, true, Duration::from_secs(1)));
-    time_until(&mut world, |world| !world.owners(0).is_empty());
+    world.time_until(|world| !world.owners(0).is_empty());
     wait(&mut world, 1_000);
     let (verdict, after) = ask(&mut world, customer, 1);
     assert_eq!(verdict, Verdict::Within);
@@ -305,14 +290,14 @@ fn a_gate_that_is_cut_off_hands_its_counts_over_and_returns_after_the_repair() {
     let (_, count) = ask(&mut world, customer, 1);
     let host = world.gates.processes[&world.owners(0)[0]].host;
     world.separate_gates(host, 0..3, Duration::from_secs(15));
-    time_until(&mut world, |world| {
+    world.time_until(|world| {
         let engine = &world.gates.processes[&world.gates.on(host)[0]].engine;
         engine.statistics(world.gate_time(host)).partitions == 0
     });
     wait(&mut world, 3_000);
     assert_eq!(cut_off(&world), [host]);
     assert_eq!(ask(&mut world, customer, 1), (Verdict::Within, count + 1));
-    time_until(&mut world, |world| cut_off(world).is_empty());
+    world.time_until(|world| cut_off(world).is_empty());
 }
 
 #[test]
@@ -344,7 +329,7 @@ fn a_new_host_makes_no_table_in_an_empty_zookeeper_while_old_nodes_are_registere
     world.replace(0);
     world.kill(1, false, LONG);
     world.kill(2, false, LONG);
-    time_until(&mut world, |world| world.leads(0));
+    world.time_until(|world| world.leads(0));
     world.boot(1);
     world.boot(2);
     wait(&mut world, 50);
@@ -379,14 +364,14 @@ fn a_removed_node_that_still_runs_does_not_delay_the_first_table() {
     wait(&mut world, 8_000);
     let leader = world.leader().expect("the fleet has formed");
     world.removals.insert((leader + 1) % 4, false);
-    time_until(&mut world, |world| world.removals.is_empty());
+    world.time_until(|world| world.removals.is_empty());
     let term = world.zookeeper.term.term;
     world.pause(leader, Duration::from_secs(2));
-    time_until(&mut world, |world| world.zookeeper.term.term > term);
+    world.time_until(|world| world.zookeeper.term.term > term);
     world.gates = Gates::new(&Settings {
         gates: 4,
         ..world.settings.clone()
     });
     (world.gates.requests_per_step, world.gates.is_operated) = (0, false);
-    assert!(time_until(&mut world, |world| world.row(0).is_some()) < 3_000);
+    assert!(world.time_until(|world| world.row(0).is_some()) < 3_000);
 }

@@ -22,18 +22,6 @@ fn run_for(world: &mut World, ms: u64) {
     world.run_until_ms(world.elapsed_ms() + ms);
 }
 
-fn run_until(world: &mut World, condition: impl Fn(&World) -> bool) {
-    let deadline = world.elapsed_ms() + 20_000;
-    while !condition(world) {
-        assert!(
-            world.elapsed_ms() < deadline,
-            "seed {}",
-            world.settings.seed
-        );
-        run_for(world, 10);
-    }
-}
-
 /// Runs for a while, and asserts that these hosts never fall to their floors.
 fn assert_granted(world: &mut World, hosts: &[usize], ms: u64) {
     for _ in 0..ms / 50 {
@@ -83,15 +71,15 @@ fn a_leaving_voter_waits_for_a_host_that_has_just_started() {
             .find(|host| !before.contains(host))
             .expect("three hosts vote");
         world.replace(new);
-        run_until(&mut world, |world| world.has_grant(new));
+        world.time_until(|world| world.has_grant(new));
         let old = before[seed as usize % 3];
         if seed.is_multiple_of(2) {
             world.removals.insert(old, false);
-            run_until(&mut world, |world| world.removals.is_empty());
+            world.time_until(|world| world.removals.is_empty());
         } else {
             let away = Duration::from_secs(30);
             world.stop(old, Duration::ZERO, AfterStop::Reboot(away));
-            run_until(&mut world, |world| world.hosts[old].daemon.is_none());
+            world.time_until(|world| world.hosts[old].daemon.is_none());
         }
         let after = voters(&world);
         assert!(

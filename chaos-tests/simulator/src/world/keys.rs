@@ -100,7 +100,7 @@ impl Host {
         for source in sources {
             let limit = source.limit_of(policies, self.policy());
             let id = source.key.id;
-            let (offered, _) = self.machine.keys.offered.entry(source.key.id).or_default();
+            let (offered, _) = self.machine.keys.offered.entry(id).or_default();
             let per_second = std::mem::take(offered) * 10 / elapsed;
             let rate = UnitsPerSecond(per_second << limit.scale.fraction_bits);
             let is_heavy = rate.0 > limit.budget.rate.0 / (4 * members);

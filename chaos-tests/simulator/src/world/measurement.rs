@@ -91,11 +91,9 @@ impl World {
         let optimum = max_min(rate, &demands, &vec![1.0; demands.len()]);
         let now = self.now;
         let is_settled = self.hosts.iter().enumerate().all(|(index, host)| {
-            let grant = host
-                .machine
-                .kernel
-                .grant(limit.id)
-                .expect("every kernel has it");
+            let Some(grant) = host.machine.kernel.grant(limit.id) else {
+                return false;
+            };
             let held = grant.effective(host.clock.at(now)).rate.0 as f64 / unit;
             (held.min(demands[index]) - optimum[index]).abs() <= TOLERANCE * rate
         });

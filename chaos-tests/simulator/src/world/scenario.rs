@@ -7,10 +7,34 @@ use weir_model::Nanos;
 use super::World;
 use crate::{limit::FINEST, settings::START_TIME};
 
+/// The time after which [`World::time_until`] gives up.
+const MAX_WAIT_MS: u64 = 20_000;
+/// The time between two tests of its condition.
+const POLL_INTERVAL_MS: u64 = 5;
+
 impl World {
     /// Runs until `ms` milliseconds after the start, or until the first violation.
     pub fn run_until_ms(&mut self, ms: u64) {
         self.run_until(START_TIME + Duration::from_millis(ms));
+    }
+
+    /// Runs until a condition holds, and returns the milliseconds that this took.
+    ///
+    /// # Panics
+    ///
+    /// If it does not hold in time, or if a promise or an invariant is broken meanwhile.
+    pub fn time_until(&mut self, condition: impl Fn(&mut Self) -> bool) -> u64 {
+        let start = self.elapsed_ms();
+        while !condition(self) {
+            assert!(
+                self.elapsed_ms() < start + MAX_WAIT_MS,
+                "seed {}: the condition never holds",
+                self.settings.seed
+            );
+            self.run_until_ms(self.elapsed_ms() + POLL_INTERVAL_MS);
+            self.assert_kept();
+        }
+        self.elapsed_ms() - start
     }
 
     /// Returns the time `ms` milliseconds after the start.
