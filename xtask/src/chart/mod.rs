@@ -1,5 +1,8 @@
 //! Checks the Helm chart without a cluster, and generates the plain manifests from it.
 
+#[cfg(test)]
+mod apply_tests;
+
 use std::{fs, path::Path, process::Command};
 
 use anyhow::{Context as _, Result, ensure};
