@@ -106,9 +106,9 @@ impl Counter {
         }
     }
 
-    /// Returns the lifetime of a strict counter. A window stays until it has ended on every gate's clock, also with
-    /// a count of zero: a gate whose clock is behind would open the last one again.
-    pub(crate) fn strict_lifetime(self, now: Time) -> Duration {
+    /// Returns the lifetime of a counter that may move to another gate. A window stays until it has ended on every
+    /// gate's clock, also with a count of zero: a gate whose clock is behind would open the last one again.
+    pub(crate) fn lifetime_on_all_clocks(self, now: Time) -> Duration {
         match self {
             Self::Window(window) => window.time_left(now.unix.saturating_sub(MAX_CLOCK_SKEW)),
             Self::Bucket(_) => self.lifetime(now),

@@ -24,14 +24,20 @@ pub(crate) struct Counts {
 }
 
 impl Counts {
-    pub(crate) fn new(max_keys: usize) -> Self {
+    pub(crate) fn new(elastic: Table, max_keys: usize) -> Self {
         Self {
-            elastic: Table::new(max_keys),
+            elastic,
             strict: Table::strict(max_keys),
             debts: Table::new(max_keys),
             slots: GrantedSlots::new(),
             shadows: Shadows::new(),
         }
+    }
+
+    /// Returns the elastic table, after shadow keys have made room for one more key if they can.
+    pub(crate) fn elastic_with_room(&mut self) -> &mut Table {
+        self.shadows.make_room(&mut self.elastic, 1);
+        &mut self.elastic
     }
 
     /// Returns all counters of a partition, for a message.

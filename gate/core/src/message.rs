@@ -225,7 +225,7 @@ impl Record {
     pub fn has_expired(self, unix: Duration) -> bool {
         let monotonic = Duration::ZERO;
         self.counter
-            .strict_lifetime(Time { monotonic, unix })
+            .lifetime_on_all_clocks(Time { monotonic, unix })
             .is_zero()
     }
 }

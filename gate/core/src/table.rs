@@ -148,7 +148,11 @@ impl Table {
 
     /// Returns the number of further keys that the bound of all limits allows.
     pub(crate) const fn free(&self) -> usize {
-        self.max_keys.saturating_mul(2).saturating_sub(self.total)
+        self.free_beside(self.total)
+    }
+
+    const fn free_beside(&self, taken: usize) -> usize {
+        self.max_keys.saturating_mul(2).saturating_sub(taken)
     }
 
     /// Returns true if this many keys of any limit fit.
@@ -193,10 +197,7 @@ impl Table {
         let in_group = self
             .max_keys
             .saturating_sub(self.groups[key.group()].saturating_sub(ended));
-        let in_all = self
-            .max_keys
-            .saturating_mul(2)
-            .saturating_sub(self.total.saturating_sub(ended) + kept);
+        let in_all = self.free_beside(self.total.saturating_sub(ended) + kept);
         Room {
             free: in_group.min(in_all.div_ceil(2)),
             bound: self.max_keys,
@@ -418,7 +419,7 @@ impl Table {
     fn lifetime(&self) -> fn(Counter, Time) -> Duration {
         match self.lingering {
             Lingering::Never => Counter::lifetime,
-            Lingering::WhileThereIsRoom | Lingering::Always => Counter::strict_lifetime,
+            Lingering::WhileThereIsRoom | Lingering::Always => Counter::lifetime_on_all_clocks,
         }
     }
 

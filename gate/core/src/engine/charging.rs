@@ -212,12 +212,14 @@ impl Engine {
     fn decide_elastic(&mut self, ask: Ask, epoch: u64, now: Time) -> Answer {
         let charge = &ask.charge;
         self.counts.shadows.note(charge);
-        if !charge.is_shadow {
-            self.counts.shadows.make_room(&mut self.counts.elastic, 1);
-        }
+        let table = if charge.is_shadow {
+            &mut self.counts.elastic
+        } else {
+            self.counts.elastic_with_room()
+        };
         let servers = self.ownership.servers(&self.links);
         let rules = self.ownership.fleet().map(Fleet::rules).unwrap_or_default();
-        let answer = deciding::answer(&mut self.counts.elastic, ask, epoch, servers, rules, now);
+        let answer = deciding::answer(table, ask, epoch, servers, rules, now);
         if answer.outcome.verdict != Verdict::TooManyKeys {
             self.note_change(charge.key, now);
         }

@@ -75,10 +75,7 @@ impl Engine {
                 members.store_copy(from, key, counter, now)
             }
             _ if self.counts.elastic.get(key).is_some_and(is_as_high) => return,
-            _ => {
-                self.counts.shadows.make_room(&mut self.counts.elastic, 1);
-                self.counts.elastic.raise(key, counter, now)
-            }
+            _ => self.counts.elastic_with_room().raise(key, counter, now),
         };
         self.statistics.keys_refused += u64::from(!has_room);
         self.note_change(key, now);

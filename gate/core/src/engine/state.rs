@@ -87,12 +87,17 @@ impl Engine {
     /// counters, and all limits together twice as many.
     #[must_use]
     pub fn new(me: GateId, max_keys: usize) -> Self {
+        let ownership = Ownership::Members(Box::new(Members::new(me, max_keys)));
+        Self::empty(me, max_keys, ownership, Table::new(max_keys))
+    }
+
+    fn empty(me: GateId, max_keys: usize, ownership: Ownership, elastic: Table) -> Self {
         Self {
-            ownership: Ownership::Members(Box::new(Members::new(me, max_keys))),
+            ownership,
             links: Links::new(me),
             reach: Reach::default(),
             readiness: Readiness::default(),
-            counts: Counts::new(max_keys),
+            counts: Counts::new(elastic, max_keys),
             changes: Changes::default(),
             shares: Table::new(max_keys),
 
@@ -114,9 +119,8 @@ impl Engine {
         saved: Vec<Record>,
         now: Time,
     ) -> Self {
-        let mut engine = Self::new(me, max_keys);
-        engine.ownership = Ownership::Fleet(Box::new(Fleet::new(store)));
-        engine.counts.elastic = Table::elastic_in_fleet(max_keys);
+        let ownership = Ownership::Fleet(Box::new(Fleet::new(store)));
+        let mut engine = Self::empty(me, max_keys, ownership, Table::elastic_in_fleet(max_keys));
         for record in saved {
             let (key, counter) = (record.key, record.counter.imported(now));
             if record.kind == RecordKind::Elastic {
@@ -485,8 +489,7 @@ impl Engine {
     fn add_counters(&mut self, counters: Vec<(Key, Counter)>, now: Time) {
         for (key, counter) in counters {
             let has_room = if self.takes_debts(key.partition(), now) {
-                self.counts.shadows.make_room(&mut self.counts.elastic, 1);
-                let has_room = self.counts.elastic.merge(key, counter, now);
+                let has_room = self.counts.elastic_with_room().merge(key, counter, now);
                 self.note_change(key, now);
                 has_room
             } else {
