@@ -4,11 +4,13 @@ use alloc::{format, string::String, vec::Vec};
 use core::ops::Range;
 
 use super::{
-    assignment::{Assignment, SLOTS, Seeds},
     definition::Experiment,
     record::{ExperimentId, MAX_LIVE, Phase, Record},
 };
-use crate::change::decimal;
+use crate::{
+    change::decimal,
+    policy::assignment::{Assignment, SLOTS, Seeds},
+};
 
 /// Maximum number of finished experiments that are kept. A start drops those that began first.
 pub const MAX_FINISHED: usize = 32;

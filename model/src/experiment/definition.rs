@@ -6,11 +6,13 @@ use core::{fmt, ops::Range, time::Duration};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    assignment::{SLOTS, arm_ranges},
     edit::{Edit, Section},
     metric::{Metric, OwnMetric},
 };
-use crate::policy::PartsPerMillion;
+use crate::policy::{
+    PartsPerMillion,
+    assignment::{SLOTS, arm_ranges},
+};
 
 /// Maximum number of arms, including the one in force.
 pub const MAX_ARMS: usize = 4;

@@ -4,17 +4,16 @@
 //! stores and every host reads. The record and the unit determine the arm, so no host asks another.
 
 mod admission;
-pub(crate) mod assignment;
 mod definition;
 mod edit;
 mod metric;
 mod record;
 mod summary;
 
-pub use admission::{MAX_FINISHED, Start};
-pub use assignment::{
+pub use crate::policy::assignment::{
     Assigned, Assignment, GROUPS, SLOTS, Salts, Seeds, arm_ranges, mix, text_slot,
 };
+pub use admission::{MAX_FINISHED, Start};
 pub use definition::{
     ADDRESS_KEY, Arm, Decide, DescriptorRate, Experiment, FLAGS_LEVEL, Guard, LEVEL, MAX_ARMS, Unit,
 };

@@ -5,7 +5,8 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{assignment::Assignment, definition::Experiment, metric::Metric};
+use super::{definition::Experiment, metric::Metric};
+use crate::policy::assignment::Assignment;
 
 /// Maximum number of experiments that warm up or run at one time. A further one is refused.
 pub const MAX_LIVE: usize = 16;

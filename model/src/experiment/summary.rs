@@ -10,11 +10,11 @@ use alloc::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    assignment::SLOTS,
     definition::{Arm, DescriptorRate},
     edit::Edit,
     record::{End, Phase, Record},
 };
+use crate::policy::assignment::SLOTS;
 
 /// A started experiment. A node sends it as JSON, and `--json` prints it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

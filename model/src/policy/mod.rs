@@ -3,6 +3,7 @@
 //! A [`Policy`] is the validated content of a limits file. Nothing in it can be malformed, so the
 //! layers below never have to reject a limit.
 
+pub(crate) mod assignment;
 mod icmp;
 pub(crate) mod key;
 mod limit;

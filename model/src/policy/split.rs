@@ -11,7 +11,8 @@ use core::{
 
 use serde::Deserialize;
 
-use crate::{experiment::assignment::Assignment, identity::LimitId, shared::Shared};
+use super::assignment::Assignment;
+use crate::{identity::LimitId, shared::Shared};
 
 /// Maximum number of splits in a policy: the capacity of the kernel's tables.
 pub const MAX_SPLITS: usize = 4;

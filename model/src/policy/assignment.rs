@@ -5,7 +5,8 @@ use core::{fmt, net::IpAddr, ops::Range};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{identity, policy::key::Key, prefix::Prefix};
+use super::key::Key;
+use crate::{identity, prefix::Prefix};
 
 /// The number of slots into which a hash divides all units.
 pub const SLOTS: u16 = 10_000;
