@@ -1,8 +1,9 @@
 //! The test for packets that two limits have in common.
 
-use weir_model::policy::{Match, PortRange, Protocol};
-
-use crate::conflict::has_none_of;
+use weir_model::{
+    policy::{Match, PortRange, Protocol},
+    prefix::Prefix,
+};
 
 /// Returns true if a packet may match two limits whose destinations overlap. The content of lists is unknown
 /// here, so the result may be true for limits that never meet.
@@ -67,4 +68,11 @@ fn excludes_sources_of(limit: &Match, other: &Match) -> bool {
     !other.is_from_any()
         && is_list_excluded
         && other.from.iter().all(|from| has_none_of(limit, *from))
+}
+
+/// Returns true if a limit matches no source of a prefix.
+pub(super) fn has_none_of(limit: &Match, sources: Prefix) -> bool {
+    let meets = |from: &Prefix| from.contains(sources) || sources.contains(*from);
+    limit.except.iter().any(|except| except.contains(sources))
+        || limit.from_file.is_none() && !limit.from.is_empty() && !limit.from.iter().any(meets)
 }

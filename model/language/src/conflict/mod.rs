@@ -3,6 +3,8 @@
 //! A packet has to pass every limit that applies to it. So a limit has no effect if another one applies to
 //! all of its packets and allows no more.
 
+mod prefer;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
@@ -18,8 +20,8 @@ use weir_model::{
 
 use crate::{
     document::Value,
-    floods,
     host::DEFAULT_MANAGEMENT_PROTOCOLS,
+    intersection::has_none_of,
     language::Scope,
     problem::{Diagnostic, Severity},
     syntax::LimitText,
@@ -101,7 +103,7 @@ pub(super) fn check(limits: &[Limit], positions: &[LimitPositions<'_>], scope: S
         check_management(limit, &positions[index], scope);
         note_default_protocol(limit, &positions[index]);
     }
-    floods::check(limits, positions, &destinations);
+    prefer::check(limits, positions, &destinations);
     match scope {
         Scope::Fleet => note_management(limits, positions),
         Scope::OneHost => note_spared(limits, positions),
@@ -291,13 +293,6 @@ fn addresses_cover(wide: Addresses<'_>, narrow: Addresses<'_>) -> bool {
     let is_covered = |prefix: &Prefix| wide.0.iter().any(|wider| wider.contains(*prefix));
     let is_listed = narrow.1.is_none() || narrow.1 == wide.1;
     is_any(wide) || !is_any(narrow) && is_listed && narrow.0.iter().all(is_covered)
-}
-
-/// Returns true if a limit matches no source of a prefix.
-pub(super) fn has_none_of(limit: &Match, sources: Prefix) -> bool {
-    let meets = |from: &Prefix| from.contains(sources) || sources.contains(*from);
-    limit.except.iter().any(|except| except.contains(sources))
-        || limit.from_file.is_none() && !limit.from.is_empty() && !limit.from.iter().any(meets)
 }
 
 fn ports_cover(wide: &[PortRange], narrow: &[PortRange]) -> bool {
