@@ -20,12 +20,10 @@ const FILE: &str = "fleet.json";
 const VERSION: u32 = 1;
 /// The pause between two records of the time at which ZooKeeper had the identity, in milliseconds.
 const CONFIRMATION_PERIOD_MS: u64 = 3_600_000;
+/// The file with the policy, membership, floors and term of the daemon.
+pub(crate) const STATE_FILE: &str = "node.json";
 /// The files with data of a fleet, beside the rows of experiments.
-const DATA_OF_A_FLEET: [&str; 3] = [
-    crate::requests::FILE,
-    crate::bans::FILE,
-    crate::daemon::STATE_FILE,
-];
+const DATA_OF_A_FLEET: [&str; 3] = [crate::requests::FILE, crate::bans::FILE, STATE_FILE];
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Content {

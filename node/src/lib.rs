@@ -1,8 +1,9 @@
 //! The daemon of a Weir host.
 //!
-//! [`daemon`] is the loop that handles ticks, messages and events. [`serve`] answers other nodes, operators and Prometheus. [`config`] reads the node
-//! file, [`privileges`] drops the privileges after start-up, [`logs`] sets up logging, and [`start`] connects
-//! these parts. The rules of the protocol are in `weir-coord-core`, not here.
+//! [`daemon`] is the loop that handles ticks, messages and events. [`serve`] answers other nodes, operators and Prometheus,
+//! with the parts that all services share in [`rpc`]. [`config`] reads the node file, [`privileges`] drops the
+//! privileges after start-up, [`logs`] sets up logging, and [`start`] connects these parts. The rules of the protocol
+//! are in `weir-coord-core`, not here.
 
 pub mod attachment;
 pub mod backup;
@@ -15,6 +16,7 @@ pub mod judging;
 pub mod logs;
 pub mod privileges;
 pub mod requests;
+pub mod rpc;
 pub mod serve;
 pub mod start;
 #[cfg(feature = "otlp")]

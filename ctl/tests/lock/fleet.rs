@@ -30,8 +30,9 @@ use tonic::transport::Server;
 use weir_coord::zookeeper::Settings;
 use weir_node::{
     config::id_of_machine,
+    rpc::DaemonRequest,
     serve::{
-        DaemonRequest, http,
+        http,
         locks::{LockHost, LocksService},
     },
 };

@@ -18,7 +18,8 @@ use super::service::read_fleet;
 use crate::{
     bans::Bans,
     requests::{LocalCopy, status},
-    serve::{admin::AdminService, author},
+    rpc::author,
+    serve::admin::AdminService,
 };
 
 /// Restores the whole backup in a request, unless that needs a `force` which the request lacks.

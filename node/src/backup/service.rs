@@ -23,10 +23,8 @@ use super::restore::restore;
 use crate::{
     bans::Bans,
     requests::{LocalCopy, status},
-    serve::{
-        RequestSender,
-        admin::{AdminService, check_permission, set_author},
-    },
+    rpc::{RequestSender, author::set_author, permission::check_permission},
+    serve::admin::AdminService,
 };
 
 /// Time that a request waits until ZooKeeper has the limits which this host enforces.
@@ -156,7 +154,7 @@ mod tests {
     use tonic::Code;
 
     use super::*;
-    use crate::serve::author::by_reader;
+    use crate::rpc::author::by_reader;
 
     #[test]
     fn readers_neither_take_nor_restore_backups() {

@@ -21,10 +21,8 @@ use super::{
     messages::{self, Admitted, Selected},
     store::Changed,
 };
-use crate::serve::{
-    DaemonRequest, RequestSender,
-    admin::{check_permission, set_author},
-    ask,
+use crate::rpc::{
+    DaemonRequest, RequestSender, ask, author::set_author, permission::check_permission,
     worker::OnWorker,
 };
 
@@ -211,7 +209,7 @@ mod tests {
     use super::*;
     use crate::{
         bans::{BanHost, Inherited},
-        serve::author::by_reader,
+        rpc::author::by_reader,
     };
 
     #[tokio::test]

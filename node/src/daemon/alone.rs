@@ -11,7 +11,7 @@ use weir_model::{Nanos, PolicyVersion, time::millis};
 use weir_proto::admin::v1;
 
 use super::{Daemon, apply::change_list, state_file::LocalTrial};
-use crate::serve::versions::policy_status;
+use crate::rpc::versions::policy_status;
 
 const NOT_SAVED: &str =
     "the change could not be saved, so nothing was changed; see the daemon's log";

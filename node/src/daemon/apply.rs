@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     experiments::Follower,
-    serve::{
+    rpc::{
         Reply, author,
         versions::{change_to_proto, lost_state, policy_status, rollout_warning, trial_time},
     },

@@ -15,7 +15,7 @@ use super::{
     apply::{change_list, check_readers, wait_until_active},
     experiments::{authored_policy, with_running_arms},
 };
-use crate::serve::{
+use crate::rpc::{
     Reply, author,
     versions::{check_rollback, entry_to_proto, policy_status},
 };

@@ -13,7 +13,7 @@ use weir_model::{Nanos, NodeId, Term};
 use weir_proto::admin::v1;
 
 use super::{Coordination, Daemon};
-use crate::serve::{Leader, Reply};
+use crate::rpc::{Leader, Reply};
 
 type ReplySender<T> = oneshot::Sender<Reply<T>>;
 

@@ -58,7 +58,6 @@ use weir_proto::admin::v1;
 pub use coordination::Coordination;
 pub use enforcement::Enforcement;
 pub(crate) use lists::{file_stamp, read_list};
-pub(crate) use state_file::FILE as STATE_FILE;
 pub use state_file::{StateFile, StateFileError};
 pub use ticks::Ticks;
 pub use view::NodeInfo;
@@ -70,7 +69,8 @@ use crate::{
     home::SavedHome,
     judging::{Judging, PendingTallies},
     requests::LocalCopy,
-    serve::{DaemonRequest, Leader, Reply, gate::Leases},
+    rpc::{DaemonRequest, Leader, Reply},
+    serve::gate::Leases,
 };
 use bans::BanWriter;
 use clock::{CLOCK_CHECK_PERIOD, HostClock};

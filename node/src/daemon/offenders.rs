@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, net::IpAddr};
 use weir_loader::Dataplane;
 use weir_model::{Nanos, ban::MAX_LENGTH_V6, prefix::Prefix};
 
-use crate::{bans::Protection, serve::Offender};
+use crate::{bans::Protection, rpc::Offender};
 
 /// Maximum number of offenders. Further ones are only refused by the gate.
 const MAX_OFFENDERS: usize = 4_096;

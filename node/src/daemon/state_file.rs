@@ -29,10 +29,9 @@ use weir_language::Scope;
 use weir_model::{LimitId, Nanos, NodeId, Policy, PolicyVersion, Term};
 
 use super::lists::Lists;
+use crate::home::STATE_FILE;
 use writer::{Purpose, Writer};
 
-/// The file's name in the state directory.
-pub(crate) const FILE: &str = "node.json";
 /// The kernel's random identity of this boot.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
@@ -144,7 +143,7 @@ impl StateFile {
             source,
         };
         fs::create_dir_all(directory).map_err(unusable)?;
-        let path = directory.join(FILE);
+        let path = directory.join(STATE_FILE);
         let state = match fs::read(&path) {
             Ok(bytes) => serde_json::from_slice::<PersistentState>(&bytes)
                 .inspect_err(
@@ -491,7 +490,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let node = NodeId::from_u128(1);
         let state = serde_json::json!({ "node": node, "fleet": "edge", "is_member": true });
-        fs::write(directory.path().join(FILE), state.to_string()).unwrap();
+        fs::write(directory.path().join(STATE_FILE), state.to_string()).unwrap();
         let state_file = StateFile::open(directory.path(), node, "edge").unwrap();
         assert!(state_file.is_member());
     }
@@ -513,7 +512,7 @@ mod tests {
     #[test]
     fn a_truncated_file_does_not_stop_the_daemon() {
         let directory = tempfile::tempdir().unwrap();
-        fs::write(directory.path().join(FILE), "{").unwrap();
+        fs::write(directory.path().join(STATE_FILE), "{").unwrap();
         assert!(StateFile::open(directory.path(), NodeId::from_u128(1), "edge").is_ok());
     }
 }

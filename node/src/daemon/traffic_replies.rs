@@ -4,7 +4,7 @@ use weir_model::{Limit, Nanos, Policy};
 use weir_proto::admin::v1;
 
 use super::{traffic_history::MAX_LIMITS, view::View};
-use crate::serve::{TimeLine, traffic::PacketStep};
+use crate::rpc::{PacketStep, TimeLine};
 
 impl View<'_> {
     /// Returns the last minutes of a limit on this host, latest first.

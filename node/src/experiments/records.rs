@@ -10,7 +10,7 @@ use weir_experiment_host::commands;
 use weir_language::experiment::with_arms;
 use weir_model::experiment::Record;
 
-use crate::serve::versions::policy_status;
+use crate::rpc::versions::policy_status;
 
 /// Time that a reply waits until the limits in force have the arms of its change.
 const ARMS_TIMEOUT: Duration = Duration::from_secs(8);

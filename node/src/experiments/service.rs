@@ -24,10 +24,8 @@ use super::{
 use crate::{
     judging::FleetStore,
     requests::LocalCopy,
-    serve::{
-        RequestSender,
-        admin::{AdminService, check_permission, set_author},
-    },
+    rpc::{RequestSender, author::set_author, permission::check_permission},
+    serve::admin::AdminService,
 };
 
 /// The gRPC service.
@@ -153,7 +151,7 @@ mod tests {
     use tonic::Code;
 
     use super::*;
-    use crate::serve::author::by_reader;
+    use crate::rpc::author::by_reader;
 
     #[tokio::test]
     async fn readers_neither_change_experiments_nor_learn_arms() {

@@ -20,10 +20,8 @@ use weir_proto::{
 
 use crate::{
     requests::LocalCopy,
-    serve::{
-        admin::{channel_to, forwarded_request},
-        versions::policy_status,
-    },
+    rpc::{permission::forwarded_request, versions::policy_status},
+    serve::admin::channel_to,
 };
 
 /// The pause between two messages unless more facts wait, and between two attempts to reach the leader.

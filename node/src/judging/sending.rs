@@ -7,7 +7,7 @@ use weir_model::Term;
 use weir_proto::tallies::v1::{TallyReport, tallies_client::TalliesClient};
 
 use super::PendingTallies;
-use crate::serve::admin::{channel_to, forwarded_request};
+use crate::{rpc::permission::forwarded_request, serve::admin::channel_to};
 
 /// The way to the leader.
 pub(super) struct Sender {

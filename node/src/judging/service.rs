@@ -18,7 +18,7 @@ use weir_tls::Role;
 use super::exchange;
 use crate::{
     requests::RecordsWatch,
-    serve::admin::{check_permission, is_forwarded},
+    rpc::permission::{check_permission, is_forwarded},
 };
 
 /// The gRPC services for tallies and for the rows of users.

@@ -5,7 +5,7 @@ use weir_coord::zookeeper::{PolicyError, RequestsStore};
 use weir_experiment_host::Store;
 use weir_model::experiment::{ExperimentId, Phase, ResultPart};
 
-use crate::serve::versions::policy_status;
+use crate::rpc::versions::policy_status;
 
 /// The results of a fleet. Every node reads them, and a write fails unless this node leads its term.
 pub(crate) struct FleetStore(pub(crate) RequestsStore);

@@ -14,9 +14,9 @@ use weir_proto::{
 use weir_tls::Role;
 
 use super::{copy::LocalCopy, versions::status};
-use crate::serve::{
-    admin::{check_permission, role_to_apply, set_author},
-    author,
+use crate::rpc::{
+    author::{self, set_author},
+    permission::{check_permission, role_to_apply},
     worker::OnWorker,
 };
 
@@ -158,7 +158,7 @@ mod tests {
     use tonic::Code;
 
     use super::*;
-    use crate::serve::author::by_reader;
+    use crate::rpc::author::by_reader;
 
     fn is_denied<T>(answer: Answer<T>) -> bool {
         answer.is_err_and(|status| status.code() == Code::PermissionDenied)

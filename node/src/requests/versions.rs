@@ -18,7 +18,7 @@ use super::{
     losses::Losses,
     overrides::warn_of_misfits,
 };
-use crate::serve::{
+use crate::rpc::{
     author,
     versions::{
         change_to_proto, check_rollback, entry_to_proto, policy_status, rollout_warning, trial_time,

@@ -28,12 +28,13 @@ use weir_proto::{
     },
     gate::v1::questions_client::QuestionsClient,
 };
-use weir_tls::{Expected, Peer, Role};
+use weir_tls::{Expected, Role};
 
-use super::{
-    author,
-    merge::MergeLocal,
-    request::{DaemonRequest, Leader, Reply, RequestSender},
+use super::merge::MergeLocal;
+use crate::rpc::{
+    DaemonRequest, Leader, Reply, RequestSender,
+    author::set_author,
+    permission::{check_permission, forwarded_request, is_forwarded, role_to_apply},
 };
 
 /// Maximum number of requests a second that operators may send to the daemon through one listener; others have
@@ -50,8 +51,6 @@ const LEADER_CHANGES_TIMEOUT: Duration = Duration::from_secs(15);
 const LEADER_POLL_PERIOD: Duration = Duration::from_millis(100);
 /// The response to a forwarded request at a node that does not lead. Nothing was changed.
 const LEADER_IS_CHANGING: &str = "the leader is changing";
-/// Metadata key that marks forwarded requests, which are not forwarded again.
-const FORWARDED: &str = "weir-forwarded";
 
 /// The gRPC service.
 #[derive(Clone, Debug)]
@@ -243,62 +242,6 @@ pub(crate) async fn channel_to(
     weir_tls::connect(&endpoint, security, Expected::Node(node)).await
 }
 
-pub(crate) fn forwarded_request<T>(message: T) -> Request<T> {
-    let mut request = Request::new(message);
-    request
-        .metadata_mut()
-        .insert(FORWARDED, tonic::metadata::MetadataValue::from_static("1"));
-    request
-}
-
-pub(crate) fn is_forwarded<T>(request: &Request<T>) -> bool {
-    request.metadata().contains_key(FORWARDED)
-}
-
-/// Replaces the author that a request names by the one to store; see [`author::request_author`].
-pub(crate) fn set_author<T>(
-    request: &mut Request<T>,
-    field: impl Fn(&mut T) -> &mut Option<v1::Author>,
-) -> Result<(), Status> {
-    let named = field(request.get_mut()).take();
-    let author = author::request_author(request, named, is_forwarded(request))?;
-    *field(request.get_mut()) = author;
-    Ok(())
-}
-
-/// Returns an error if the client lacks a permission. Without TLS, and on the local socket, every client has
-/// all permissions.
-///
-/// A node may forward the requests of its own operators, so forwarded requests have all permissions. A node's
-/// key therefore allows changing limits, like the node's access to ZooKeeper.
-pub(crate) fn check_permission<T>(request: &Request<T>, needed: Role) -> Result<(), Status> {
-    let peer = request.extensions().get::<Peer>();
-    let Some(identity) = peer.and_then(|peer| peer.identity) else {
-        return Ok(());
-    };
-    let is_forwarded = identity.node.is_some() && is_forwarded(request);
-    let is_permitted = match needed {
-        Role::Read => identity.may_read(),
-        Role::Operate => identity.may_operate() || is_forwarded,
-    };
-    if is_permitted {
-        return Ok(());
-    }
-    Err(Status::permission_denied(format!(
-        "this request needs a certificate with the URI name `{}`; create one with `weir cert operator`",
-        needed.uri()
-    )))
-}
-
-/// Returns the role that a request to apply needs. A dry run only needs to read.
-pub(crate) const fn role_to_apply(request: &v1::ApplyRequest) -> Role {
-    if request.dry_run {
-        Role::Read
-    } else {
-        Role::Operate
-    }
-}
-
 #[tonic::async_trait]
 impl Admin for AdminService {
     async fn apply(
@@ -475,23 +418,7 @@ impl Admin for AdminService {
 
 #[cfg(test)]
 mod tests {
-    use weir_tls::Identity;
-
     use super::*;
-
-    fn asked_by(identity: Option<Identity>, is_forwarded: bool) -> [bool; 2] {
-        let mut request = if is_forwarded {
-            forwarded_request(())
-        } else {
-            Request::new(())
-        };
-        request.extensions_mut().insert(Peer {
-            address: ([192, 0, 2, 1], 7946).into(),
-            identity,
-            name: None,
-        });
-        [Role::Read, Role::Operate].map(|role| check_permission(&request, role).is_ok())
-    }
 
     #[test]
     fn every_call_checks_permissions() {
@@ -505,39 +432,6 @@ mod tests {
             let first = body.trim_start();
             assert!(first.starts_with("check_permission(&request, "), "{name}");
         }
-    }
-
-    #[test]
-    fn readers_may_not_change_anything() {
-        let role = |role| Identity {
-            role: Some(role),
-            ..Identity::default()
-        };
-        let node = Identity {
-            node: Some(weir_model::NodeId::from_u128(1)),
-            ..Identity::default()
-        };
-        assert_eq!(asked_by(Some(role(Role::Read)), false), [true, false]);
-        assert_eq!(asked_by(Some(role(Role::Read)), true), [true, false]);
-        assert_eq!(asked_by(Some(role(Role::Operate)), false), [true, true]);
-        assert_eq!(asked_by(Some(node), false), [true, false]);
-        assert_eq!(
-            asked_by(Some(node), true),
-            [true, true],
-            "its operator's word"
-        );
-        assert_eq!(asked_by(Some(Identity::default()), true), [false, false]);
-        assert_eq!(asked_by(None, false), [true, true], "in plain text");
-        let apply = |dry_run| v1::ApplyRequest {
-            dry_run,
-            ..v1::ApplyRequest::default()
-        };
-        assert_eq!(role_to_apply(&apply(true)), Role::Read);
-        assert_eq!(role_to_apply(&apply(false)), Role::Operate);
-        assert!(
-            check_permission(&Request::new(()), Role::Operate).is_ok(),
-            "local"
-        );
     }
 
     #[tokio::test]

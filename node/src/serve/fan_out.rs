@@ -12,7 +12,8 @@ use weir_proto::{
     gate::v1::{GateQuestion, GateReply, gate_question::Kind},
 };
 
-use super::admin::{AdminService, forwarded_request, questions_of};
+use super::admin::{AdminService, questions_of};
+use crate::rpc::permission::forwarded_request;
 
 /// Maximum number of nodes that are asked. The others are counted.
 const MAX_ASKED: usize = 128;

@@ -5,7 +5,11 @@ pub(super) mod incoming;
 use std::time::Duration;
 
 use axum::{
-    Router, extract::State, http::StatusCode, http::header, middleware, response::IntoResponse,
+    Router,
+    extract::State,
+    http::{StatusCode, header},
+    middleware,
+    response::IntoResponse,
     routing::get,
 };
 use tokio::net::TcpListener;
@@ -19,8 +23,8 @@ use super::{
     admin::AdminService,
     console,
     locks::{LocksService, fleetlock},
-    request::{DaemonRequest, RequestSender, ask},
 };
+use crate::rpc::{DaemonRequest, RequestSender, ask};
 use incoming::{ConnectionEnd, Incoming};
 
 /// The media type of the Prometheus text format.

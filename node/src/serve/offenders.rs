@@ -13,7 +13,7 @@ use weir_proto::{
 
 use crate::{
     requests::DocumentWatch,
-    serve::request::{DaemonRequest, Offender, RequestSender},
+    rpc::{DaemonRequest, Offender, RequestSender},
 };
 
 /// The gRPC service.

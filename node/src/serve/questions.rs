@@ -17,11 +17,14 @@ use weir_proto::{
 use weir_tls::Role;
 
 use super::{
-    admin::{AdminService, check_permission, forwarded_request, is_forwarded, questions_of},
+    admin::{AdminService, questions_of},
     figures, files,
     gate::GateRelay,
-    request::RequestSender,
     tail,
+};
+use crate::rpc::{
+    RequestSender,
+    permission::{check_permission, forwarded_request, is_forwarded},
 };
 
 /// The gRPC service for operators.
@@ -142,7 +145,7 @@ mod tests {
     use weir_tls::{Identity, Peer};
 
     use super::*;
-    use crate::serve::author::by_reader;
+    use crate::rpc::author::by_reader;
 
     #[test]
     fn only_readers_get_explanations_without_arms() {

@@ -3,37 +3,23 @@
 //! Each node records only its own host, so that a history that nobody reads costs the leader and the network nothing.
 //! A console adds up those of all members.
 
-use std::collections::BTreeMap;
-
 use tonic::{Request, Status};
 use weir_console::Recorder;
 use weir_proto::{
     admin::v1::{self, admin_server::Admin as _},
     gate::v1::{GateQuestion, TrafficQuestion, gate_question::Kind},
 };
-use weir_traffic::{
-    figures::Figures,
-    history::{Excerpt, Tally},
-};
+use weir_traffic::{figures::Figures, history::Excerpt};
 
 use super::{
     admin::AdminService,
     fan_out::{Replies, parse},
     gate::GateRelay,
-    request::{DaemonRequest, RequestSender, ask},
 };
-use crate::requests::LocalCopy;
-
-/// The daemon's part of one step of the history.
-#[derive(Debug)]
-pub struct PacketStep {
-    /// The traffic of each limit since the previous step, by subject.
-    pub(crate) tallies: BTreeMap<String, Tally>,
-    /// The version of the limits file in force.
-    pub(crate) version: u64,
-    /// The leader's name.
-    pub(crate) leader: Option<String>,
-}
+use crate::{
+    requests::LocalCopy,
+    rpc::{DaemonRequest, PacketStep, RequestSender, ask},
+};
 
 /// Records one step after the other, until the daemon ends.
 pub(crate) async fn record(

@@ -38,7 +38,8 @@ use crate::{
     config::{self, XdpMode},
     daemon::{Coordination, Daemon, Enforcement, Inputs, NodeInfo, StateFile, Ticks},
     privileges::Unprivileged,
-    serve::{DaemonRequest, MAX_WAITING_REQUESTS, Reply, RequestSender, gate::GateRelay, sockets},
+    rpc::{DaemonRequest, MAX_WAITING_REQUESTS, Reply, RequestSender},
+    serve::{gate::GateRelay, sockets},
 };
 
 /// Time between two printed reports.

@@ -24,7 +24,7 @@ use super::signals::Hangup;
 use crate::{
     daemon::{file_stamp, read_list},
     logs,
-    serve::{DaemonRequest, Reply, RequestSender},
+    rpc::{DaemonRequest, Reply, RequestSender},
 };
 
 /// The first version of the limits file with which the command follows its file.

@@ -49,8 +49,8 @@ use crate::{
     judging::{Judging, PendingTallies},
     privileges::Unprivileged,
     requests::{LocalCopy, follow_strict_since},
+    rpc::MAX_WAITING_REQUESTS,
     serve::{
-        MAX_WAITING_REQUESTS,
         gate::{GateRelay, Leases, Tunnels},
         http::{AccessSettings, Stores},
         locks::{LockHost, LocksService, keep_highest_fence},

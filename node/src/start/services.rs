@@ -21,8 +21,8 @@ use crate::{
     experiments::ExperimentsService,
     judging::CountsService,
     requests::{FeedService, LocalCopy, RequestsService, services_of},
+    rpc::RequestSender,
     serve::{
-        RequestSender,
         admin::AdminService,
         gate::{EndpointsService, ExperimentFeedService, GateRelay, Leases, Tunnels},
         http,

@@ -21,9 +21,9 @@ use tokio::{
     sync::mpsc,
 };
 use weir_coord::grpc::Security;
-use weir_node::serve::{
-    DaemonRequest, MAX_WAITING_REQUESTS, Reply, TimeLine,
-    http::{self, AccessSettings, Secret},
+use weir_node::{
+    rpc::{DaemonRequest, MAX_WAITING_REQUESTS, Reply, TimeLine},
+    serve::http::{self, AccessSettings, Secret},
 };
 use weir_proto::admin::v1;
 

@@ -25,7 +25,7 @@ use super::{
 use crate::{
     bans::{Bans, InForce, Inherited, LIMIT_ORIGIN, Protection},
     config::ManagementEntry,
-    serve::Offender,
+    rpc::Offender,
 };
 use by_limits::{LimitBan, LimitBans};
 use changes::{Changes, Clocks};

@@ -19,11 +19,8 @@ use axum::{
 
 use weir_console::access::AccessControl;
 
-use super::{
-    admin::AdminService,
-    http::incoming::ConnectionEnd,
-    request::{DaemonRequest, RequestSender, TimeLine, ask},
-};
+use super::{admin::AdminService, http::incoming::ConnectionEnd};
+use crate::rpc::{DaemonRequest, RequestSender, TimeLine, ask};
 use feed::Feed;
 use page::PageSubject;
 use source::FleetSource;

@@ -12,12 +12,8 @@ use weir_traffic::{figures::Figures, history::Excerpt};
 use crate::{
     bans::Bans,
     requests::LocalCopy,
-    serve::{
-        admin::AdminService,
-        figures,
-        request::{DaemonRequest, ExperimentsReply, RequestSender, ask},
-        traffic,
-    },
+    rpc::{DaemonRequest, ExperimentsReply, RequestSender, ask},
+    serve::{admin::AdminService, figures, traffic},
 };
 
 const NO_FLEET: &str = "This host has no fleet, and so no requests file.";

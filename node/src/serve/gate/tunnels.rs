@@ -28,9 +28,9 @@ use weir_proto::{
 };
 use weir_tls::{Peer, explain};
 
-use crate::serve::{
-    RequestSender,
-    admin::{AdminService, channel_to},
+use crate::{
+    rpc::RequestSender,
+    serve::admin::{AdminService, channel_to},
 };
 
 /// Maximum number of tunnels that begin or end on this host. Further ones are refused.

@@ -10,7 +10,7 @@ use weir_coord::{
 };
 use weir_model::NodeId;
 
-use crate::serve::RequestSender;
+use crate::rpc::RequestSender;
 
 /// The settings of a host that takes locks.
 #[derive(Debug)]

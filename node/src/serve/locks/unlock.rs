@@ -6,7 +6,7 @@ use weir_model::NodeId;
 use weir_proto::locks::v1::{UnlockReply, UnlockRequest, UnlockResult};
 
 use super::host::{LocksService, status};
-use crate::serve::request::{DaemonRequest, ask};
+use crate::rpc::{DaemonRequest, ask};
 
 impl LocksService {
     pub(super) async fn end_holding(&self, request: &UnlockRequest) -> Result<UnlockReply, Status> {

@@ -1,13 +1,16 @@
 //! Requests to the daemon's loop, and its replies.
 
-use std::{collections::BTreeSet, net::IpAddr, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    time::Duration,
+};
 
 use tokio::sync::{mpsc, oneshot};
 use weir_experiment::Report;
 use weir_model::{NodeId, PolicyVersion, experiment::Record, prefix::Prefix};
 use weir_proto::admin::v1;
-
-use super::traffic::PacketStep;
+use weir_traffic::history::Tally;
 
 /// Maximum number of requests that wait for the daemon. Further callers wait to send theirs.
 pub const MAX_WAITING_REQUESTS: usize = 64;
@@ -138,4 +141,15 @@ pub(crate) async fn ask<T>(
     let (reply_to, reply) = oneshot::channel();
     request_sender.send(request(reply_to)).await.ok()?;
     reply.await.ok()
+}
+
+/// The daemon's part of one step of the history.
+#[derive(Debug)]
+pub struct PacketStep {
+    /// The traffic of each limit since the previous step, by subject.
+    pub(crate) tallies: BTreeMap<String, Tally>,
+    /// The version of the limits file in force.
+    pub(crate) version: u64,
+    /// The leader's name.
+    pub(crate) leader: Option<String>,
 }

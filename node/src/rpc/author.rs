@@ -6,8 +6,21 @@ use weir_model::PolicyVersion;
 use weir_proto::admin::v1;
 use weir_tls::{Identity, Peer};
 
+use super::permission::is_forwarded;
+
 /// The name of an operator who has none.
 const NAMELESS: &str = "an operator";
+
+/// Replaces the author that a request names by the one to store; see [`request_author`].
+pub(crate) fn set_author<T>(
+    request: &mut Request<T>,
+    field: impl Fn(&mut T) -> &mut Option<v1::Author>,
+) -> Result<(), Status> {
+    let named = field(request.get_mut()).take();
+    let author = request_author(request, named, is_forwarded(request))?;
+    *field(request.get_mut()) = author;
+    Ok(())
+}
 
 /// Returns the author of a request. The name in a certificate takes precedence over the name in the request. If
 /// a node forwards a request, the name that it gives counts.
@@ -15,7 +28,7 @@ const NAMELESS: &str = "an operator";
 /// # Errors
 ///
 /// If a name is not valid.
-pub(super) fn request_author<T>(
+fn request_author<T>(
     request: &Request<T>,
     named: Option<v1::Author>,
     is_forwarded: bool,
