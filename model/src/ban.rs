@@ -32,6 +32,14 @@ pub struct TooWide {
     pub shortest: u8,
 }
 
+/// Returns the prefix that gates count as one client, which is the narrowest one that a ban of an address covers.
+#[must_use]
+pub fn client_prefix(address: IpAddr) -> Prefix {
+    let address = address.to_canonical();
+    let length = if address.is_ipv4() { 32 } else { MAX_LENGTH_V6 };
+    Prefix::containing(address, length).expect("the length fits the family")
+}
+
 /// Returns the prefix that a ban of `prefix` covers. IPv4-mapped addresses become IPv4, and IPv6 prefixes
 /// longer than [`MAX_LENGTH_V6`] are widened.
 ///
@@ -40,13 +48,14 @@ pub struct TooWide {
 /// Fails if the prefix is shorter than [`MIN_LENGTH_V4`] or [`MIN_LENGTH_V6`].
 pub fn banned_prefix(prefix: Prefix) -> Result<Prefix, TooWide> {
     const MAPPED_LENGTH: u8 = 128 - Ipv4Addr::BITS as u8;
+    let client = client_prefix(prefix.address());
     // An address is only mapped if all of the bits before the IPv4 address are in the prefix.
-    let (address, length, shortest) = match (prefix.address(), prefix.address().to_canonical()) {
-        (IpAddr::V4(_), address) => (address, prefix.length(), MIN_LENGTH_V4),
-        (_, address @ IpAddr::V4(_)) => (address, prefix.length() - MAPPED_LENGTH, MIN_LENGTH_V4),
-        (_, address) => (address, prefix.length().min(MAX_LENGTH_V6), MIN_LENGTH_V6),
+    let (length, shortest) = match (prefix.address(), client.address()) {
+        (IpAddr::V4(_), _) => (prefix.length(), MIN_LENGTH_V4),
+        (_, IpAddr::V4(_)) => (prefix.length() - MAPPED_LENGTH, MIN_LENGTH_V4),
+        _ => (prefix.length().min(client.length()), MIN_LENGTH_V6),
     };
-    let prefix = Prefix::containing(address, length).unwrap_or(prefix);
+    let prefix = Prefix::containing(client.address(), length).unwrap_or(prefix);
     match length < shortest {
         true => Err(TooWide { prefix, shortest }),
         false => Ok(prefix),

@@ -8,7 +8,7 @@ use std::{
 
 use tracing::warn;
 use weir_admission::Offender;
-use weir_model::prefix::Prefix;
+use weir_model::{ban::client_prefix, prefix::Prefix};
 use weir_node_client::connect;
 use weir_proto::gate::v1::{self, offenders_client::OffendersClient};
 use weir_proxy::Gateway;
@@ -38,9 +38,8 @@ pub async fn report(socket: PathBuf, trusted_proxies: Vec<Prefix>, gateway: Gate
 
 /// Returns true if an offender, which is a /64 in IPv6, has an address in common with one of the prefixes.
 fn overlaps(offender: &Offender, prefixes: &[Prefix]) -> bool {
-    let length = if offender.address.is_ipv4() { 32 } else { 64 };
-    let own = Prefix::containing(offender.address, length);
-    own.is_none_or(|own| prefixes.iter().any(|prefix| prefix.overlaps(own)))
+    let own = client_prefix(offender.address);
+    prefixes.iter().any(|prefix| prefix.overlaps(own))
 }
 
 async fn send(socket: &Path, offenders: Vec<Offender>) -> Result<(), tonic::Status> {

@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 use weir_loader::Dataplane;
-use weir_model::{Nanos, ban::MAX_LENGTH_V6, prefix::Prefix};
+use weir_model::{Nanos, ban::client_prefix, prefix::Prefix};
 
 use crate::{bans::Protection, rpc::Offender};
 
@@ -73,7 +73,7 @@ impl Offenders {
         protection: &Protection,
         now: Nanos,
     ) -> Option<(Prefix, Nanos)> {
-        let prefix = prefix_of(offender.address);
+        let prefix = client_prefix(offender.address);
         let known = self.known.get(&prefix);
         if protection.of(prefix).is_some() {
             self.reports.protected += 1;
@@ -114,7 +114,7 @@ impl Offenders {
 
     /// Returns the prefix and the reason for which the kernel drops an address.
     pub(super) fn find(&self, address: IpAddr, now: Nanos) -> Option<(&Prefix, &Offence)> {
-        let found = self.known.get_key_value(&prefix_of(address));
+        let found = self.known.get_key_value(&client_prefix(address));
         found.filter(|(_, offence)| offence.until > now)
     }
 
@@ -125,13 +125,6 @@ impl Offenders {
             reports: self.reports,
         }
     }
-}
-
-/// Returns the prefix that gates count as one address.
-pub(super) fn prefix_of(address: IpAddr) -> Prefix {
-    let address = address.to_canonical();
-    let length = if address.is_ipv4() { 32 } else { MAX_LENGTH_V6 };
-    Prefix::containing(address, length).expect("the length fits the family")
 }
 
 #[cfg(test)]

@@ -13,14 +13,14 @@ use tokio::{
 use tracing::{error, info};
 use weir_coord::zookeeper::table::unix_ms;
 use weir_loader::Dataplane;
-use weir_model::{Nanos, PolicyDocument, prefix::Prefix, time::millis};
+use weir_model::{Nanos, PolicyDocument, ban::client_prefix, prefix::Prefix, time::millis};
 use weir_proto::admin::v1;
 
 pub(super) use metrics::BanMetrics;
 
 use super::{
     Enforcement,
-    offenders::{Offence, Offenders, prefix_of},
+    offenders::{Offence, Offenders},
 };
 use crate::{
     bans::{Bans, InForce, Inherited, LIMIT_ORIGIN, Protection},
@@ -308,7 +308,7 @@ impl BanWriter {
 
     /// Describes the bans that cover a source: those of the store, and then those by `ban_for`.
     pub(super) fn explain(&self, source: IpAddr) -> Vec<v1::Ban> {
-        let client = prefix_of(source);
+        let client = client_prefix(source);
         let clocks = Clocks::read();
         let in_force = self.in_force.borrow();
         let mut bans = in_force.describe_covering(&[client], unix_ms());
