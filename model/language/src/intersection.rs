@@ -72,7 +72,7 @@ fn excludes_sources_of(limit: &Match, other: &Match) -> bool {
 
 /// Returns true if a limit matches no source of a prefix.
 pub(super) fn has_none_of(limit: &Match, sources: Prefix) -> bool {
-    let meets = |from: &Prefix| from.contains(sources) || sources.contains(*from);
+    let meets = |from: &Prefix| from.overlaps(sources);
     limit.except.iter().any(|except| except.contains(sources))
         || limit.from_file.is_none() && !limit.from.is_empty() && !limit.from.iter().any(meets)
 }

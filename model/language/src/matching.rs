@@ -295,8 +295,7 @@ fn exceptions(value: Option<Value<'_>>, from: Option<&[Prefix]>) -> Vec<Prefix> 
         return except;
     };
     for (place, prefix) in places.iter().zip(&except) {
-        let meets = |from: &Prefix| from.contains(*prefix) || prefix.contains(*from);
-        if !from.iter().any(meets) {
+        if !from.iter().any(|from| from.overlaps(*prefix)) {
             place.warning(
                 Diagnostic::new(format!("{prefix} is not in `from`, so it excludes nothing"))
                     .suggest("remove it"),

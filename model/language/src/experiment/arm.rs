@@ -8,7 +8,7 @@ use weir_model::{
 };
 
 use super::{
-    documents::{Documents, sentence},
+    documents::{Documents, parse_requests, sentence},
     outline::{Outline, inline},
     splittable::{self, MAX_EDITS},
 };
@@ -314,11 +314,10 @@ fn check_requests(
     edits: &mut Vec<Edit>,
     in_force: &Documents<'_>,
 ) -> Result<Vec<RequestLimit>, String> {
-    let parse = |text| requests::parse(text, requests::Scope::Fleet).map_err(|all| sentence(&all));
     let text = in_force.requests_with(edits)?;
-    let after = parse(text.as_deref().unwrap_or(in_force.requests))?;
-    let before = parse(in_force.requests)?;
-    let changed = changes(&before, &after);
+    let after = parse_requests(text.as_deref().unwrap_or(in_force.requests))?;
+    let before = in_force.parsed_requests()?;
+    let changed = changes(before, &after);
     edits.retain(|edit| {
         let entry = (edit.section.table(), &edit.name);
         // A flag with its present value still says which requests and calls take part.
@@ -328,9 +327,9 @@ fn check_requests(
     });
     let mut limits = Vec::new();
     for change in &changed {
-        splittable::check_request_change(change, [&before, &after])?;
+        splittable::check_request_change(change, [before, &after])?;
         if change.table == "limit" {
-            limits.extend(splittable::request_limits(&change.name, [&before, &after]));
+            limits.extend(splittable::request_limits(&change.name, [before, &after]));
         }
     }
     Ok(limits.into_iter().cloned().collect())

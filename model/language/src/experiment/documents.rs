@@ -1,6 +1,6 @@
 //! The documents in force, and those that arms enforce in their place.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::OnceLock};
 
 use weir_model::{
     experiment::{Arm, Edit, Experiment, Keys, Phase, Record, Section},
@@ -19,6 +19,7 @@ pub struct Documents<'t> {
     pub(super) requests: &'t str,
     limits_outline: Outline,
     requests_outline: Outline,
+    parsed_requests: OnceLock<Result<Requests, String>>,
 }
 
 /// The relation of an experiment to the documents in force.
@@ -42,6 +43,7 @@ impl<'t> Documents<'t> {
             requests,
             limits_outline: Outline::of(limits),
             requests_outline: Outline::of(requests),
+            parsed_requests: OnceLock::new(),
         }
     }
 
@@ -56,6 +58,13 @@ impl<'t> Documents<'t> {
             true => &self.limits_outline,
             false => &self.requests_outline,
         }
+    }
+
+    /// Returns the content of the requests file, or its first problem. Only the first call parses it.
+    pub(super) fn parsed_requests(&self) -> Result<&Requests, &String> {
+        self.parsed_requests
+            .get_or_init(|| parse_requests(self.requests))
+            .as_ref()
     }
 
     /// Compares the entries of an experiment with those in force.
@@ -169,7 +178,11 @@ fn edited(
 /// A sentence, if the arm does not fit that document.
 pub fn edited_requests(in_force: &str, arm: &Arm) -> Result<Requests, String> {
     let text = edited(&Outline::of(in_force), &arm.edits, false)?;
-    let text = text.as_deref().unwrap_or(in_force);
+    parse_requests(text.as_deref().unwrap_or(in_force))
+}
+
+/// Parses a requests document of a fleet. The error is its first problem, as a [`sentence`].
+pub(super) fn parse_requests(text: &str) -> Result<Requests, String> {
     requests::parse(text, requests::Scope::Fleet).map_err(|problems| sentence(&problems))
 }
 

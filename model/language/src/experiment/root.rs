@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     Diagnostic, Document, Outcome, Severity, Table, Value, quantity,
-    requests::{self, amount, web},
+    requests::{amount, web},
     syntax,
 };
 
@@ -182,7 +182,7 @@ fn check_exposure(experiment: &Experiment, in_force: &Documents<'_>, unit: &Valu
     if flags.is_empty() {
         return;
     }
-    let Ok(document) = requests::parse(in_force.requests, requests::Scope::Fleet) else {
+    let Ok(document) = in_force.parsed_requests() else {
         return;
     };
     for flag in flags {

@@ -22,6 +22,14 @@ pub(crate) fn is_not(text: &str, expected: &str) -> Diagnostic {
     ))
 }
 
+/// Returns a [`bounded`] text if it is an absolute path. `advice` is the suggestion for a relative one.
+pub(super) fn absolute_path(text: &str, advice: &str) -> Result<String, Diagnostic> {
+    match bounded(text)? {
+        path if path.starts_with('/') => Ok(path.to_string()),
+        _ => Err(is_not(text, "an absolute path").suggest(advice)),
+    }
+}
+
 /// Returns a text without surrounding blanks, if it is neither empty nor too long.
 pub(crate) fn bounded(text: &str) -> Result<&str, Diagnostic> {
     let text = text.trim();

@@ -202,12 +202,18 @@ impl RequestLimit {
         }
     }
 
+    /// Returns the amount that a request takes without the cost of a route: the reserve, or 1.
+    #[must_use]
+    pub fn base_hits(&self) -> u32 {
+        let reserve = self.cost.as_ref().and_then(|cost| cost.reserve);
+        reserve.map_or(1, NonZeroU32::get)
+    }
+
     /// Returns the amount that a request on `route` takes before it is forwarded.
     #[must_use]
     pub fn hits(&self, route: &Route) -> u32 {
         match (&self.cost, self.allowance) {
-            (Some(cost), _) => cost.reserve.map_or(1, NonZeroU32::get),
-            (None, Allowance::Concurrent { .. }) => 1,
+            (Some(_), _) | (None, Allowance::Concurrent { .. }) => self.base_hits(),
             (None, _) => route.cost,
         }
     }

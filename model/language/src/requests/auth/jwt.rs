@@ -8,6 +8,7 @@ use super::{APPLICATIONS_LEVEL, is_enabled, newer_key};
 use crate::{
     Diagnostic, Table, Value,
     requests::{
+        foreign,
         language::{MAX_LIST, MAX_LONG_LIST},
         web,
     },
@@ -143,10 +144,7 @@ fn check_placeholder(
                 .suggest(
                     "list their IDs, or write `tenants = \"any\"` to admit every organisation",
                 );
-            match version.defaults().refuses_misleading_text {
-                false => value.warning(diagnostic),
-                true => value.error(diagnostic),
-            }
+            value.remark(foreign::severity(version), diagnostic);
         }
         _ => {}
     }
@@ -198,11 +196,5 @@ fn key_url(text: &str, allows_plain_http: bool) -> Result<String, Diagnostic> {
 }
 
 fn absolute_path(text: &str) -> Result<String, Diagnostic> {
-    match web::bounded(text)? {
-        path if path.starts_with('/') => Ok(path.to_string()),
-        _ => {
-            Err(web::is_not(text, "an absolute path")
-                .suggest("write it like \"/etc/weir/issuer.pem\""))
-        }
-    }
+    web::absolute_path(text, "write it like \"/etc/weir/issuer.pem\"")
 }

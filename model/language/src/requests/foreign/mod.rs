@@ -30,19 +30,23 @@ const VARIABLES: [(&[&str], &str); 5] = [
     (&["customer", "consumer", "remote_user"], "write {customer}"),
 ];
 
+/// Returns the severity of text that does not mean what it seems to.
+pub(super) const fn severity(version: Version) -> Severity {
+    if version.defaults().refuses_misleading_text {
+        Severity::Error
+    } else {
+        Severity::Warning
+    }
+}
+
 /// Reports the result of `find` for a text: as an error, or as a warning in a version that accepts the text.
 pub(super) fn report(
     value: &Value<'_>,
     version: Version,
     find: impl FnOnce(&str) -> Option<Diagnostic>,
 ) {
-    let severity = if version.defaults().refuses_misleading_text {
-        Severity::Error
-    } else {
-        Severity::Warning
-    };
     if let Some(diagnostic) = value.string().and_then(find) {
-        value.remark(severity, diagnostic);
+        value.remark(severity(version), diagnostic);
     }
 }
 

@@ -1,6 +1,6 @@
 //! The key `minimum`.
 
-use std::{collections::BTreeMap, num::NonZeroU32};
+use std::collections::BTreeMap;
 
 use weir_model::requests::{Allowance, ApiKey, Minimum, Part, Per, RequestLimit, Route};
 
@@ -130,11 +130,10 @@ fn overbooking(limit: &RequestLimit, minimum: &Minimum) -> Option<Diagnostic> {
 
 /// Reports the holder that needs the largest burst for one request, if the limit's is smaller.
 fn small_burst(limit: &RequestLimit, minimum: &Minimum, routes: &[&Route]) -> Option<Diagnostic> {
-    let reserve = limit.cost.as_ref().and_then(|cost| cost.reserve);
     let hits = routes
         .iter()
         .map(|route| limit.hits(route))
-        .fold(reserve.map_or(1, NonZeroU32::get), u32::max);
+        .fold(limit.base_hits(), u32::max);
     let plans = limit.plans.keys().chain(minimum.plans.keys());
     let lacking = plans
         .map(|plan| Some(&**plan))

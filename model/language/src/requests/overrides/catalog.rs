@@ -1,9 +1,6 @@
 //! The names of a document to which overrides refer, and the checks of one override against them.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    num::NonZeroU32,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use weir_model::{
     names::join_names,
@@ -25,12 +22,11 @@ impl<'r> Catalog<'r> {
     /// Indexes a document.
     #[must_use]
     pub fn new(requests: &'r Requests) -> Self {
-        let reserve = |limit: &RequestLimit| limit.cost.as_ref()?.reserve.map(NonZeroU32::get);
         let mut limits = Vec::from_iter(
             requests
                 .limits
                 .iter()
-                .map(|limit| (limit, reserve(limit).unwrap_or(1))),
+                .map(|limit| (limit, limit.base_hits())),
         );
         for route in &requests.routes {
             for &position in &route.limits {

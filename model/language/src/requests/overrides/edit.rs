@@ -209,9 +209,13 @@ impl<'a> Edit<'a> {
         if limits.is_empty() {
             return;
         }
-        let plans = BTreeMap::from_iter(
-            keys.map(|key| ((&*key.auth, &*key.customer), key.plan.as_deref())),
-        );
+        let customers = self.changed.keys().filter_map(|name| name.split_once('/'));
+        let mut plans = BTreeMap::from_iter(customers.map(|names| (names, None)));
+        for key in keys {
+            if let Some(plan) = plans.get_mut(&(&*key.auth, &*key.customer)) {
+                *plan = key.plan.as_deref();
+            }
+        }
         for (customer, after) in &self.changed {
             let own_plan = customer
                 .split_once('/')

@@ -171,11 +171,10 @@ fn server_name(text: &str) -> Result<String, Diagnostic> {
 }
 
 fn ca_file(text: &str) -> Result<String, Diagnostic> {
-    match web::bounded(text)? {
-        path if path.starts_with('/') => Ok(path.to_string()),
-        _ => Err(web::is_not(text, "an absolute path")
-            .suggest("write it like \"/etc/weir/app.pem\": each host reads its own copy")),
-    }
+    web::absolute_path(
+        text,
+        "write it like \"/etc/weir/app.pem\": each host reads its own copy",
+    )
 }
 
 fn has_scheme(listed: &[ListedEndpoint], scheme: Scheme) -> bool {
