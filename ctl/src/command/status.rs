@@ -1,10 +1,10 @@
 //! `weir status`.
 
-use std::process::ExitCode;
+use std::{cell::LazyCell, process::ExitCode};
 
 use weir_proto::{admin::v1, gate::v1::FiguresQuestion};
 
-use super::{ask, ask_requests_version, gates::Gates, print_json, requests_version};
+use super::{ask, ask_requests_version, gates::Gates, print_json};
 use crate::{
     FAILED,
     cli::Cli,
@@ -30,8 +30,13 @@ pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
     // Without a leader, the gates' problems only follow from that.
     let of_gates =
         problems::of_gates(&reply.members, gates.figures()).filter(|_| !reply.lacks_leader);
-    let has_old_file = gates.figures().gates.iter().any(|gate| gate.version > 0)
-        && ask_requests_version(cli) == Some(0);
+    // Older daemons do not report the version, and a node does not serve one that it cannot read.
+    let reported = reply
+        .requests_version
+        .filter(|_| !reply.has_unreadable_requests);
+    let served_version = LazyCell::new(|| reported.or_else(|| ask_requests_version(cli)));
+    let has_old_file =
+        gates.figures().gates.iter().any(|gate| gate.version > 0) && *served_version == Some(0);
     let mut status = Status::new(reply, of_gates);
     status
         .problems
@@ -39,9 +44,8 @@ pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
     if cli.json {
         print_json(&gates.beside(&status))?;
     } else {
-        // Older daemons do not report that version.
         let requests = match status.policy_version {
-            0 => requests_version(cli),
+            0 => served_version.filter(|version| *version > 0),
             _ => status.requests_version,
         };
         print!("{}", summary(&status, requests, output_has_colour()));

@@ -123,16 +123,15 @@ fn show(cli: &Cli, store: Store<'_>, question: CustomerQuestion) -> anyhow::Resu
         }
         Store::Fleet(_) => questions::reply_to(cli, question),
     }?;
-    let report = || {
-        serde_json::from_str(&reply.json).context("the gate is newer than this `weir`; use --json")
-    };
-    if let (Store::File(path), Ok(report)) = (store, report()) {
-        check_same_limits(path, &report)?;
+    let report: anyhow::Result<CustomerReport> =
+        serde_json::from_str(&reply.json).context("the gate is newer than this `weir`; use --json");
+    if let (Store::File(path), Ok(report)) = (store, &report) {
+        check_same_limits(path, report)?;
     }
     if cli.json {
         println!("{}", crate::command::printable_json(&reply.json));
     } else {
-        print!("{}", text::customer(&report()?));
+        print!("{}", text::customer(&report?));
     }
     Ok(())
 }
