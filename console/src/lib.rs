@@ -2,6 +2,7 @@
 //!
 //! Each of the two is a [`Source`] of data. The pages about packets belong to the node, and use the
 //! [`Frame`] and the scripts of this crate.
+#![forbid(unsafe_code)]
 
 pub mod access;
 mod bans;

@@ -1,4 +1,5 @@
 //! The shells around Weir's protocol core. They perform what `weir-coord-core` decides.
+#![forbid(unsafe_code)]
 
 pub mod broken;
 pub mod embedded;

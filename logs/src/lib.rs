@@ -2,6 +2,7 @@
 //!
 //! A write to a full pipe blocks, for example while a log driver hangs. Lines therefore pass through a bounded queue
 //! to a thread, and those that find no room are counted.
+#![forbid(unsafe_code)]
 
 use std::{
     io::{self, Write},

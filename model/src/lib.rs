@@ -4,6 +4,7 @@
 //! kernel. Every other crate may depend on it, and it depends on none of them. It is `no_std`, and
 //! the architecture check builds it that way.
 #![no_std]
+#![forbid(unsafe_code)]
 
 extern crate alloc;
 

@@ -1,4 +1,5 @@
 //! `weir-node`: enforces the fleet's limits on this host.
+#![forbid(unsafe_code)]
 
 use std::{
     fs,

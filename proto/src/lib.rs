@@ -3,6 +3,7 @@
 //! A message from the network becomes a type of [`weir_model::message`] here, or is refused with an
 //! error that names the field. All other crates see only checked messages. This crate uses neither
 //! sockets nor clocks.
+#![forbid(unsafe_code)]
 
 pub mod admin;
 pub mod backup;

@@ -6,6 +6,7 @@
 //! TLS 1.3 without resumption, so every connection requires a certificate.
 //!
 //! Files are reloaded when they change. New connections use the new content.
+#![forbid(unsafe_code)]
 
 mod accept;
 mod connect;

@@ -2,6 +2,7 @@
 //!
 //! This program needs only a Rust toolchain, because it installs everything else. Chores with kernels and
 //! fleets are in `weir-chaos`; this program builds it and then replaces itself with it.
+#![forbid(unsafe_code)]
 
 mod against;
 mod alerts;

@@ -2,6 +2,7 @@
 //!
 //! Building them takes minutes on a new machine. `cargo xtask` parses the same arguments first, so that
 //! help and errors come at once.
+#![forbid(unsafe_code)]
 
 pub mod applications;
 pub mod chaos;

@@ -8,6 +8,7 @@
 //! A [`Scope`](scope::Scope) bounds a state space. [`explore`](explore::explore) visits all of it breadth
 //! first; [`walk`](walk::walk) takes random steps in scopes that are too large for that. [`gates`] has the
 //! scope of the partition table.
+#![forbid(unsafe_code)]
 
 pub mod action;
 pub mod catalogue;

@@ -1,4 +1,5 @@
 //! `model`: explores every order of events of the protocol.
+#![forbid(unsafe_code)]
 
 use std::{process::ExitCode, time::Instant};
 

@@ -1,4 +1,5 @@
 //! `sim`: seeded simulation of whole fleets.
+#![forbid(unsafe_code)]
 
 use std::{process::ExitCode, sync::Mutex, thread, time::Instant};
 

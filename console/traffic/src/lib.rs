@@ -2,6 +2,7 @@
 //! `weir` show them.
 //!
 //! This crate does no input or output, and reads no clock.
+#![forbid(unsafe_code)]
 
 pub mod chart;
 pub mod figures;

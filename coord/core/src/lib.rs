@@ -5,6 +5,7 @@
 //! in the daemon, the simulator and the explorer. It reads no clock, draws no random numbers, and
 //! iterates in a fixed order only.
 #![no_std]
+#![forbid(unsafe_code)]
 
 extern crate alloc;
 

@@ -10,6 +10,7 @@
 //! ```
 //!
 //! Then `concat!(env!("OUT_DIR"), "/weir-xdp.o")` is the object.
+#![forbid(unsafe_code)]
 
 mod environment;
 mod inputs;

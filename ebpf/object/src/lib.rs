@@ -1,5 +1,6 @@
 //! The compiled kernel programs, embedded.
 #![no_std]
+#![forbid(unsafe_code)]
 
 /// The ELF object with the programs `weir_xdp` and `install`, their maps and their BTF.
 pub static OBJECT: &[u8] = &ALIGNED.bytes;

@@ -4,6 +4,7 @@
 //! seconds, and describes it in a [`Report`]. [`statistics`] has the arithmetic. The metrics of applications come from
 //! [`rows`], and [`results`] turns a report into advice.
 #![no_std]
+#![forbid(unsafe_code)]
 
 extern crate alloc;
 

@@ -2,6 +2,7 @@
 //!
 //! [`Judges`] look at the live experiments and write to a [`Store`], which is ZooKeeper or a directory. [`RowFiles`] keep
 //! this host's copy of the users' rows. [`commands`] has the steps of the operators' service that need no store.
+#![forbid(unsafe_code)]
 
 pub mod commands;
 mod journal;

@@ -4,6 +4,7 @@
 //! server's part: it decides about charges, asks other owners, and hands partitions over. Time is an
 //! argument, and messages to other servers are return values.
 #![no_std]
+#![forbid(unsafe_code)]
 
 extern crate alloc;
 

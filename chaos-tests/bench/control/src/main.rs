@@ -1,4 +1,5 @@
 //! `bench control`: measures a leader's tick, traffic and convergence with many nodes and limits.
+#![forbid(unsafe_code)]
 
 mod fleet;
 mod gates;

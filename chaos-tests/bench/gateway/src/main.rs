@@ -1,4 +1,5 @@
 //! `bench gateway`: measures the gateway beside other proxies.
+#![forbid(unsafe_code)]
 
 mod idle;
 mod load;

@@ -1,4 +1,5 @@
 //! `bench ratelimit`: measures the rate limit service beside its rivals, and behind real Envoys.
+#![forbid(unsafe_code)]
 
 mod client;
 mod envoy;
