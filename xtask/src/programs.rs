@@ -236,37 +236,45 @@ pub(crate) fn become_proxy_bench(
 
 /// A benchmark that runs fleets on loopback, and has a short form.
 pub(crate) struct LoopbackBench {
-    program: &'static str,
+    /// The first argument of the common program.
+    name: &'static str,
     /// The further needs of its full form.
     rivals: &'static [Need],
 }
 
+impl LoopbackBench {
+    /// The program that contains all these benchmarks.
+    const PROGRAM: &str = "weir-loopback-bench";
+    /// The programs of a run.
+    pub(crate) const PROGRAMS: [&str; 4] = [Self::PROGRAM, "weir-node", "weir-gate", "weir"];
+}
+
 pub(crate) const DECISIONS: LoopbackBench = LoopbackBench {
-    program: "weir-decisions-bench",
+    name: "decisions",
     rivals: &[Need::RivalRedis, Need::RivalLimiter],
 };
 
 pub(crate) const CUSTOMERS: LoopbackBench = LoopbackBench {
-    program: "weir-customers-bench",
+    name: "customers",
     rivals: &[Need::Proxies, Need::RivalProxies, Need::Valgrind],
 };
 
 pub(crate) const EXPERIMENTS: LoopbackBench = LoopbackBench {
-    program: "weir-experiments-bench",
+    name: "experiments",
     rivals: &[Need::Valgrind],
 };
 
 pub(crate) const VIEWS: LoopbackBench = LoopbackBench {
-    program: "weir-views-bench",
+    name: "views",
     rivals: &[Need::Browser, Need::RivalProxies, Need::Valgrind],
 };
 
 /// Installs the rivals of a benchmark, builds it and a fleet's programs, and replaces this process with it. Returns
 /// only on failure.
 pub(crate) fn become_loopback_bench(bench: &LoopbackBench, arguments: &[OsString]) -> Result<bool> {
-    let programs = [bench.program, "weir-gate", "weir-node", "weir"];
+    let with_name = [&[bench.name.into()], arguments].concat();
     if only_prints(arguments) {
-        return become_pure(bench.program, arguments, false);
+        return become_pure(LoopbackBench::PROGRAM, &with_name, false);
     }
     let is_short = arguments.iter().any(|word| word == "--short");
     let mut needs = vec![
@@ -279,13 +287,13 @@ pub(crate) fn become_loopback_bench(bench: &LoopbackBench, arguments: &[OsString
         needs.extend(bench.rivals);
     }
     setup::check(&needs)?;
-    exit_on_wrong_usage(bench.program, arguments)?;
+    exit_on_wrong_usage(LoopbackBench::PROGRAM, &with_name)?;
     setup::run(&needs)?;
     let profile = if is_short {
-        build(&programs)?;
+        build(&LoopbackBench::PROGRAMS)?;
         "debug"
     } else {
-        let targets = programs.map(|name| ["--package", name, "--bin", name]);
+        let targets = LoopbackBench::PROGRAMS.map(|name| ["--package", name, "--bin", name]);
         shell::run(shell::cargo("build --release").args(targets.as_flattened()))?;
         "release"
     };
@@ -295,11 +303,12 @@ pub(crate) fn become_loopback_bench(bench: &LoopbackBench, arguments: &[OsString
 /// Returns the command of a benchmark, whose programs are in this directory below `target`.
 pub(crate) fn loopback_bench(bench: &LoopbackBench, directory: &str) -> Result<Command> {
     let built = shell::beside(directory)?;
-    let mut bench = Command::new(built.join(bench.program));
-    bench
+    let mut command = Command::new(built.join(LoopbackBench::PROGRAM));
+    command
+        .arg(bench.name)
         .env("WEIR_GATE", built.join("weir-gate"))
         .env("WEIR_TOOLS", setup::tools());
-    Ok(bench)
+    Ok(command)
 }
 
 /// Lets the development build of a benchmark parse its arguments, and exits if it refuses them. The builds that

@@ -75,22 +75,22 @@ pub(super) fn before_tests() -> Vec<Suite> {
         ),
         fleet(
             "benchmark of decisions, short",
-            &["weir-decisions-bench", "weir-node", "weir-gate", "weir"],
+            &LoopbackBench::PROGRAMS,
             || short_bench(&programs::DECISIONS),
         ),
         fleet(
             "benchmark of customers, short",
-            &["weir-customers-bench", "weir-node", "weir-gate", "weir"],
+            &LoopbackBench::PROGRAMS,
             || short_bench(&programs::CUSTOMERS),
         ),
         fleet(
             "benchmark of A/B tests, short",
-            &["weir-experiments-bench", "weir-node", "weir-gate", "weir"],
+            &LoopbackBench::PROGRAMS,
             || short_bench(&programs::EXPERIMENTS),
         ),
         fleet(
             "benchmark of the views, short",
-            &["weir-views-bench", "weir-node", "weir-gate", "weir"],
+            &LoopbackBench::PROGRAMS,
             || short_bench(&programs::VIEWS),
         ),
         Suite {

@@ -49,11 +49,8 @@ weir-bench: weir-abi weir-chaos weir-language weir-loader weir-model
 weir-sim: weir-bucket weir-coord-core weir-gate-core weir-known weir-model weir-reference
 weir-control-bench: weir-coord weir-coord-core weir-model weir-proto weir-sim
 weir-bench-servers:
-weir-customers-bench: weir-bench-servers weir-proto weir-testkit
-weir-decisions-bench: weir-bench-servers weir-testkit
-weir-experiments-bench: weir-bench-servers weir-testkit
-weir-views-bench: weir-bench-servers weir-testkit
 weir-gateway-bench: weir-bench-servers weir-counting
+weir-loopback-bench: weir-bench-servers weir-proto weir-testkit
 weir-ratelimit-bench: weir-bench-servers
 weir-throttle-bench: weir-bench-servers weir-chaos
 weir-model-check: weir-coord-core weir-gate-core weir-model weir-sim
