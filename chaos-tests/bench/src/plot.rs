@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use anyhow::Result;
-use weir_chaos::plot::{LineChart, draw_lines};
+use weir_plot::{LineChart, draw_lines};
 
 use crate::{report::Report, row::Method};
 

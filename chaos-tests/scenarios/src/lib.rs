@@ -27,7 +27,7 @@ pub mod interrupt;
 pub mod namespace;
 mod oracle;
 mod page;
-pub mod plot;
+mod plot;
 mod priority;
 pub mod process;
 pub mod progress;

@@ -43,16 +43,17 @@ weir-known: weir-bucket weir-model
 weir-node: weir-abi weir-bucket weir-console weir-coord weir-coord-core weir-experiment weir-experiment-host weir-known weir-language weir-loader weir-logs weir-model weir-proto weir-system weir-tls weir-traffic
 weir: weir-bucket weir-experiment weir-language weir-model weir-proto weir-routing weir-system weir-tls weir-traffic
 weir-reference:
+weir-plot:
 weir-chaos-arguments:
-weir-chaos: weir-bpf-builder weir-chaos-arguments weir-language weir-model weir-reference
-weir-bench: weir-abi weir-chaos weir-language weir-loader weir-model
+weir-chaos: weir-bpf-builder weir-chaos-arguments weir-language weir-model weir-plot weir-reference
+weir-bench: weir-abi weir-chaos weir-language weir-loader weir-model weir-plot
 weir-sim: weir-bucket weir-coord-core weir-gate-core weir-known weir-model weir-reference
 weir-control-bench: weir-coord weir-coord-core weir-model weir-proto weir-sim
 weir-bench-servers:
 weir-gateway-bench: weir-bench-servers weir-counting
 weir-loopback-bench: weir-bench-servers weir-proto weir-testkit
 weir-ratelimit-bench: weir-bench-servers
-weir-throttle-bench: weir-bench-servers weir-chaos
+weir-throttle-bench: weir-bench-servers weir-plot
 weir-model-check: weir-coord-core weir-gate-core weir-model weir-sim
 weir-testkit:
 weir-applications: weir-chaos-arguments weir-reference weir-testkit

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt, ops::RangeInclusive, path::Path};
 
 use anyhow::Result;
 use serde::Serialize;
-use weir_chaos::plot::{LineChart, draw_lines};
+use weir_plot::{LineChart, draw_lines};
 
 use crate::proxies::Proxy;
 

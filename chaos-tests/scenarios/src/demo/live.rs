@@ -6,10 +6,12 @@ use std::{
     io::{IsTerminal as _, Write as _, stderr},
 };
 
+use weir_plot::thousands;
+
 use super::flood::{self, CLIENTS};
 use crate::{
     stage::{Moment, TimelineEvent},
-    text::{bar, thousands},
+    text::bar,
 };
 
 /// Width in cells of a bar for the whole budget.

@@ -1,7 +1,9 @@
 //! Readable summary of the demonstration.
 
+use weir_plot::thousands;
+
 use super::{figures::Figures, flood::CLIENTS, limit::RATE};
-use crate::{finding::Finding, text::thousands};
+use crate::finding::Finding;
 
 /// Returns the summary.
 pub(crate) fn write(figures: &Figures) -> String {

@@ -1,8 +1,7 @@
 //! Results of the benchmark, and their table. No I/O.
 
 use serde::Serialize;
-
-use crate::text::thousands;
+use weir_plot::thousands;
 
 /// The result of one limiter in one flood.
 #[derive(Clone, Debug, Serialize)]

@@ -3,11 +3,9 @@
 use std::ops::Range;
 
 use plotters::prelude::*;
+use weir_plot::canvas::{Axis, COLOURS, Drawn, FONT, GREY, INK, LEFT, Panel, chart, legend};
 
-use super::{
-    canvas::{Axis, COLOURS, Drawn, FONT, GREY, INK, LEFT, Panel, chart, legend},
-    recording::{draw_budget, thousand},
-};
+use super::recording::{draw_budget, thousand};
 use crate::series::{Bin, Series};
 
 /// Height in pixels.

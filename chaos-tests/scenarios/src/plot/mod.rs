@@ -1,12 +1,9 @@
-//! Plots as SVG files: recordings of fleets, and lines of benchmarks.
+//! Plots of the recordings of fleets, as SVG files.
 
-mod canvas;
 mod flood;
-mod lines;
 mod recording;
 mod strip;
 
-pub use self::lines::{LineChart, draw_lines};
 pub(crate) use self::{
     flood::FloodPlot,
     recording::{Plot, draw, svg},

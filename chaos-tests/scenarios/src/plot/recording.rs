@@ -7,11 +7,11 @@ use plotters::{
     prelude::*,
     style::text_anchor::{HPos, Pos, VPos},
 };
-
-use super::{
-    canvas::{Axis, COLOURS, Chart, Drawn, FONT, GREY, INK, LEFT, Labels, Panel, chart, legend},
-    flood::{self, FloodPlot},
+use weir_plot::canvas::{
+    Axis, COLOURS, Chart, Drawn, FONT, GREY, INK, LEFT, Labels, Panel, chart, legend,
 };
+
+use super::flood::{self, FloodPlot};
 use crate::{
     series::{Bin, Series},
     stage::{Recording, TimelineEvent},

@@ -4,11 +4,9 @@ use plotters::{
     prelude::*,
     style::text_anchor::{HPos, Pos, VPos},
 };
+use weir_plot::canvas::{Drawn, FONT, INK, LEFT, Panel, RIGHT};
 
-use super::{
-    canvas::{Drawn, FONT, INK, LEFT, Panel, RIGHT},
-    recording::{ALARM, Drawing, SIZE},
-};
+use super::recording::{ALARM, Drawing, SIZE};
 use crate::{series::Bin, stage::Episode};
 
 /// Height of a row in pixels.

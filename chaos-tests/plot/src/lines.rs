@@ -5,8 +5,10 @@ use std::path::Path;
 use anyhow::{Result, anyhow};
 use plotters::prelude::*;
 
-use super::canvas::{Axis, COLOURS, Drawn, Labels, Panel, chart, legend};
-use crate::text::thousands;
+use crate::{
+    canvas::{Axis, COLOURS, Drawn, Labels, Panel, chart, legend},
+    number::thousands,
+};
 
 /// Size in pixels.
 const SIZE: (u32, u32) = (1_200, 440);

@@ -8,7 +8,7 @@ use plotters::{
 };
 
 /// Okabe and Ito's colours, which colour-blind readers can distinguish.
-pub(super) const COLOURS: [RGBColor; 6] = [
+pub const COLOURS: [RGBColor; 6] = [
     RGBColor(0, 114, 178),
     RGBColor(230, 159, 0),
     RGBColor(0, 158, 115),
@@ -16,32 +16,40 @@ pub(super) const COLOURS: [RGBColor; 6] = [
     RGBColor(86, 180, 233),
     RGBColor(240, 228, 66),
 ];
-pub(super) const INK: RGBColor = RGBColor(40, 44, 52);
-pub(super) const GREY: RGBColor = RGBColor(110, 118, 129);
+/// Colour of captions and legends.
+pub const INK: RGBColor = RGBColor(40, 44, 52);
+/// Colour of axes and their labels.
+pub const GREY: RGBColor = RGBColor(110, 118, 129);
 const FAINT: RGBColor = RGBColor(225, 228, 232);
-pub(super) const FONT: &str = "sans-serif";
-/// Margins of a chart, in pixels.
-pub(super) const LEFT: u32 = 64;
-pub(super) const RIGHT: u32 = 96;
+/// Font of all text.
+pub const FONT: &str = "sans-serif";
+/// Left margin of a chart, in pixels.
+pub const LEFT: u32 = 64;
+/// Right margin of a chart, in pixels.
+pub const RIGHT: u32 = 96;
 
-pub(super) type Panel<'a> = DrawingArea<SVGBackend<'a>, Shift>;
-pub(super) type Chart<'a> =
-    ChartContext<'a, SVGBackend<'a>, Cartesian2d<RangedCoordf64, RangedCoordf64>>;
-pub(super) type Drawn<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
+/// A rectangular part of a picture.
+pub type Panel<'a> = DrawingArea<SVGBackend<'a>, Shift>;
+/// A grid with two linear axes.
+pub type Chart<'a> = ChartContext<'a, SVGBackend<'a>, Cartesian2d<RangedCoordf64, RangedCoordf64>>;
+/// The result of drawing.
+pub type Drawn<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
 /// Format of an axis' labels.
-pub(super) type Labels<'a> = &'a dyn Fn(&f64) -> String;
+pub type Labels<'a> = &'a dyn Fn(&f64) -> String;
 
 /// Horizontal axis of a chart.
-pub(super) struct Axis<'a> {
+pub struct Axis<'a> {
+    /// Range from the left edge to the right one.
     pub values: Range<f64>,
+    /// Format of the labels.
     pub labels: Labels<'a>,
     /// Maximum number of labels.
     pub most: usize,
 }
 
 /// Draws a grid with a caption. Vertical values begin at zero.
-pub(super) fn chart<'a>(
+pub fn chart<'a>(
     area: &Panel<'a>,
     caption: &str,
     x: Axis<'_>,
@@ -72,7 +80,7 @@ pub(super) fn chart<'a>(
 }
 
 /// Draws a line of coloured marks with names, at this height. Returns the end of the line.
-pub(super) fn legend<'n>(
+pub fn legend<'n>(
     area: &Panel<'_>,
     top: i32,
     entries: impl IntoIterator<Item = (RGBColor, &'n str)>,
