@@ -270,15 +270,10 @@ fn measure(bench: Bench) -> Result<bool> {
             programs::become_loopback_bench(&programs::CUSTOMERS, &rest.arguments)
         }
         Bench::Fleet(rest) => programs::become_fleet_bench(&rest.arguments),
-        Bench::Gateway(rest) => {
-            programs::become_proxy_bench("weir-gateway-bench", &[], &rest.arguments)
+        Bench::Gateway(rest) => programs::become_proxy_bench("weir-gateway-bench", &rest.arguments),
+        Bench::Throttle(rest) => {
+            programs::become_proxy_bench("weir-throttle-bench", &rest.arguments)
         }
-        // Its plots come from the package that has the receiver's kernel program.
-        Bench::Throttle(rest) => programs::become_proxy_bench(
-            "weir-throttle-bench",
-            &[Need::BpfCompiler],
-            &rest.arguments,
-        ),
         Bench::Ratelimit(rest) => programs::become_ratelimit_bench(&rest.arguments),
     }
 }

@@ -208,23 +208,15 @@ pub(crate) fn become_ratelimit_bench(arguments: &[OsString]) -> Result<bool> {
 }
 
 /// Installs other proxies and `h2load`, builds the gate and its benchmark, and replaces this process with the
-/// benchmark. `needs` are those of the benchmark's build. Returns only on failure.
-pub(crate) fn become_proxy_bench(
-    package: &str,
-    needs: &[Need],
-    arguments: &[OsString],
-) -> Result<bool> {
+/// benchmark. Returns only on failure.
+pub(crate) fn become_proxy_bench(package: &str, arguments: &[OsString]) -> Result<bool> {
     if only_prints(arguments) {
-        if !is_already_built() {
-            setup::run(needs)?;
-        }
         return become_pure(package, arguments, false);
     }
-    let all_needs = [needs, &[Need::Envoy, Need::Proxies, Need::RivalProxies]].concat();
-    setup::check(&all_needs)?;
-    setup::run(needs)?;
+    let needs = [Need::Envoy, Need::Proxies, Need::RivalProxies];
+    setup::check(&needs)?;
     exit_on_wrong_usage(package, arguments)?;
-    setup::run(&all_needs)?;
+    setup::run(&needs)?;
     build_with_bench("weir-gate", package)?;
     let release = shell::beside("release")?;
     let mut bench = Command::new(release.join(package));
