@@ -3,6 +3,8 @@
 //! `sandbox` runs this program again for each of the `trials`, in namespaces of its own. There the trial
 //! starts files of the folder `programs` on a `host`, and fails as a test does, by a panic.
 
+#![forbid(unsafe_code)]
+
 mod decisions;
 mod host;
 mod pages;

@@ -3,6 +3,8 @@
 //!
 //! Functions that return no error panic instead, which fails the test.
 
+#![forbid(unsafe_code)]
+
 mod browser;
 mod command;
 mod distance;

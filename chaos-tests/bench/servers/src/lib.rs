@@ -1,5 +1,7 @@
 //! The parts that the benchmarks of servers share: child processes, Envoy's files, paced load, and bars.
 
+#![forbid(unsafe_code)]
+
 pub mod callgrind;
 mod check;
 pub mod envoy;

@@ -1,5 +1,7 @@
 //! `bench throttle`: overloads a service behind the gate, and behind its rivals.
 
+#![forbid(unsafe_code)]
+
 mod clients;
 mod limits;
 mod overload;
