@@ -102,19 +102,24 @@ impl Gate {
 
     /// Returns a metric that is a whole number, summed over its labels unless the name has some. The gate must run.
     pub fn metric(&self, name: &str) -> u64 {
-        let page = http::get(self.admin, "/metrics", "").expect("the gate's metrics");
-        let value = |line: &str| {
-            let (series, value) = line.rsplit_once(' ')?;
-            let is_wanted = series == name || series.split('{').next() == Some(name);
-            is_wanted.then(|| value.parse::<u64>().expect("a whole number"))
-        };
-        let sum = page
-            .body
-            .lines()
-            .filter_map(value)
-            .reduce(|sum, value| sum + value);
-        sum.unwrap_or_else(|| panic!("no {name} in:\n{page}"))
+        read_metric(self.admin, name)
     }
+}
+
+/// Returns [`Gate::metric`] of the gate with this admin port.
+pub(crate) fn read_metric(admin: SocketAddr, name: &str) -> u64 {
+    let page = http::get(admin, "/metrics", "").expect("the gate's metrics");
+    let value = |line: &str| {
+        let (series, value) = line.rsplit_once(' ')?;
+        let is_wanted = series == name || series.split('{').next() == Some(name);
+        is_wanted.then(|| value.parse::<u64>().expect("a whole number"))
+    };
+    let sum = page
+        .body
+        .lines()
+        .filter_map(value)
+        .reduce(|sum, value| sum + value);
+    sum.unwrap_or_else(|| panic!("no {name} in:\n{page}"))
 }
 
 fn free_address() -> SocketAddr {

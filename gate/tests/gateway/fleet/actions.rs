@@ -1,6 +1,6 @@
 //! Calls of applications with strict limits.
 
-use super::hosts::Fleet;
+use super::hosts::EchoFleet;
 use crate::gateway::{
     api::{
         client::{Redis, file, summary},
@@ -15,7 +15,7 @@ async fn a_strict_limit_settles_tickets_and_refuses_without_an_owner() {
         "model",
         "quota = '100 tokens/month'; reserve = '30 tokens'; promise = 'strict'",
     )]);
-    let mut fleet = Fleet::<1>::start(&limits.replace("version = 1", ""), Gate::with_api).await;
+    let mut fleet = EchoFleet::<1>::start(&limits.replace("version = 1", ""), Gate::with_api).await;
     settle_and_cancel(&fleet.gates[0]).await;
     fleet.nodes[0].kill();
     let mut redis = Redis::to(&fleet.gates[0]).await;

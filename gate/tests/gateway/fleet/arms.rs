@@ -12,7 +12,7 @@ use tonic::transport::Endpoint;
 use weir_model::experiment::{SLOTS, text_slot};
 use weir_ratelimit::wire::ratelimit::rate_limit_service_client::RateLimitServiceClient;
 
-use super::hosts::Fleet;
+use super::hosts::EchoFleet;
 use crate::gateway::support::{
     Backend, Body, Client, Received, answer, get, in_one_window,
     ratelimit::{limits, request},
@@ -67,7 +67,7 @@ const DESCRIPTORS: &str = "- {key: user, <2>}\n- {key: tenant, <2>}\n- {key: pla
                            - {key: path, value: '/a*', share_threshold: true, <2>}";
 
 struct Lab {
-    fleet: Fleet<1>,
+    fleet: EchoFleet<1>,
     document: String,
     _backends: [Backend; 2],
 }
@@ -484,7 +484,7 @@ const MOST_REQUESTS: usize = 8;
 
 impl Lab {
     async fn start() -> Self {
-        let fleet = Fleet::start("", |gate| {
+        let fleet = EchoFleet::start("", |gate| {
             let limits = limits(DESCRIPTORS).replace("year", "day");
             let (file, directory) = (
                 gate.write("ratelimit/edge.yaml", &limits),

@@ -4,7 +4,7 @@ use std::fs;
 
 use nix::sys::signal::Signal;
 
-use super::hosts::Fleet;
+use super::hosts::EchoFleet;
 use crate::gateway::support::{Gate, until};
 
 const BANNED: &str = "198.51.100.7";
@@ -38,7 +38,7 @@ async fn banned_clients_get_403_until_the_end_also_without_the_node() {
         gate.set("client.trusted_proxies", r#"["127.0.0.1/32"]"#)
             .set_text("log.access", log.display())
     };
-    let mut fleet = Fleet::<1>::start("", behind_proxy).await;
+    let mut fleet = EchoFleet::<1>::start("", behind_proxy).await;
     let gate = &fleet.gates[0];
     gets(gate, BANNED, 200).await;
     fleet.weir(
@@ -86,6 +86,7 @@ async fn banned_clients_get_403_until_the_end_also_without_the_node() {
     })
     .await;
     fleet.nodes[0].kill();
+    let gate = &fleet.gates[0];
     gets(gate, "192.0.2.1", 200).await;
     until("the bans are saved", async || {
         gate.directory().join("state/bans").exists()

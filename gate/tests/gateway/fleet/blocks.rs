@@ -2,7 +2,7 @@
 
 use nix::sys::signal::Signal;
 
-use super::hosts::Fleet;
+use super::hosts::EchoFleet;
 use crate::gateway::{
     admission::blocks::{BLOCKING, Block},
     support::until,
@@ -12,7 +12,7 @@ use crate::gateway::{
 async fn a_block_holds_on_all_gates_through_kills_and_a_reload_until_it_is_reset() {
     for promise in ["elastic", "strict"] {
         let mut fleet =
-            Fleet::<3>::start(&format!("{BLOCKING}promise = '{promise}'"), |gate| gate).await;
+            EchoFleet::<3>::start(&format!("{BLOCKING}promise = '{promise}'"), |gate| gate).await;
         let block = Block::provoke(&fleet.gates[0]).await;
         assert!(!fleet.backend.received().is_empty(), "it began blocked");
         for host in 0..3 {
@@ -23,8 +23,8 @@ async fn a_block_holds_on_all_gates_through_kills_and_a_reload_until_it_is_reset
             for other in [1, 2] {
                 block.holds_at(&fleet.gates[(host + other) % 3]).await;
             }
-            fleet.start_again(host).await;
-            fleet.settled(0..3).await;
+            fleet.start_again(host);
+            fleet.wait_until_shared_by(0..3);
         }
         fleet.gates[0].reload().await;
         for gate in &fleet.gates {
@@ -40,11 +40,11 @@ async fn a_block_holds_on_all_gates_through_kills_and_a_reload_until_it_is_reset
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_elastic_block_survives_the_kill_of_the_only_gate() {
-    let mut fleet = Fleet::<1>::start(BLOCKING, |gate| gate).await;
+    let mut fleet = EchoFleet::<1>::start(BLOCKING, |gate| gate).await;
     let block = Block::provoke(&fleet.gates[0]).await;
     fleet.stop(0, Signal::SIGKILL).await;
-    fleet.start_again(0).await;
-    fleet.settled(0..1).await;
+    fleet.start_again(0);
+    fleet.wait_until_shared_by(0..1);
     // The file is read back after the appointment.
     until("the block is back", async || {
         let explained = fleet.weir(
@@ -60,7 +60,7 @@ async fn an_elastic_block_survives_the_kill_of_the_only_gate() {
 #[tokio::test(flavor = "multi_thread")]
 async fn explain_shows_a_block_and_starts_none() {
     let fleet =
-        Fleet::<1>::start(&BLOCKING.replace("requests/s", "requests/day"), |gate| gate).await;
+        EchoFleet::<1>::start(&BLOCKING.replace("requests/s", "requests/day"), |gate| gate).await;
     let explain = || {
         fleet.weir(
             0,

@@ -13,7 +13,7 @@ use weir_testkit::Node;
 use weir_tls::issue::{Authority, Subject};
 
 use super::{
-    hosts::Fleet,
+    hosts::EchoFleet,
     strict::{left, strict_quota},
 };
 use crate::gateway::support::{Gate, free_address};
@@ -101,12 +101,12 @@ async fn the_counts_of_a_gate_that_is_cut_off_reach_the_others_through_the_nodes
             .set_text("peers.listen", port)
             .set_text("peers.advertise", advertised)
     };
-    let mut fleet = Fleet::<3>::start_with(&strict_quota(100_000), behind_firewall).await;
+    let mut fleet = EchoFleet::<3>::start_with(&strict_quota(100_000), behind_firewall).await;
     let host = fleet.owner_of_only_key().await;
     let (apart, other) = (&fleet.gates[host], &fleet.gates[(host + 1) % 3]);
     let before = left(apart).await;
     victim.send_replace(Some((apart.running()[0], ports.borrow()[host])));
-    fleet.settled([(host + 1) % 3, (host + 2) % 3]).await;
+    fleet.wait_until_shared_by([(host + 1) % 3, (host + 2) % 3]);
     assert_eq!(left(other).await, before - 1);
     assert_eq!(other.page("/readyz").await.status, 200);
     let readiness = apart.page("/readyz").await;
@@ -115,9 +115,12 @@ async fn the_counts_of_a_gate_that_is_cut_off_reach_the_others_through_the_nodes
         "{readiness:?}"
     );
     fleet.nodes[host].kill();
+    let apart = &fleet.gates[host];
     apart.metric_reaches("weir_gate_has_lease", 0.0).await;
     assert_eq!(apart.page("/readyz").await.status, 503);
     fleet.nodes[host].restart();
     victim.send_replace(None);
-    apart.metric_reaches("weir_gate_ready", 1.0).await;
+    fleet.gates[host]
+        .metric_reaches("weir_gate_ready", 1.0)
+        .await;
 }

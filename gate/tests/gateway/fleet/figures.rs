@@ -6,7 +6,7 @@ use nix::sys::signal::Signal;
 use weir_testkit::Node;
 
 use super::{
-    hosts::Fleet,
+    hosts::EchoFleet,
     rollout::Rollout,
     strict::{spend_with_kills, strict_quota},
     traffic::{Answers, Traffic},
@@ -33,7 +33,7 @@ fn latencies(answers: &Answers) -> [Duration; 3] {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "measures times"]
 async fn placement_and_failures() {
-    let mut fleet = Fleet::<3>::start(ELASTIC, |gate| gate).await;
+    let mut fleet = EchoFleet::<3>::start(ELASTIC, |gate| gate).await;
     let addresses = fleet.gates.each_ref().map(|gate| gate.http);
     let traffic = Traffic::start(&addresses, CLIENTS, PERIOD);
     let (mut moves, mut gates, mut hosts) = (Vec::new(), Vec::new(), Vec::new());
@@ -47,7 +47,7 @@ async fn placement_and_failures() {
         traffic.redirect(&addresses[host..=host]).await;
         fleet.owned_by(host).await;
         moves.push(begun.elapsed());
-        fleet.settled(0..3).await;
+        fleet.wait_until_shared_by(0..3);
         traffic.redirect(&[]).await;
         let begun = Instant::now();
         if is_whole_host {
@@ -55,7 +55,7 @@ async fn placement_and_failures() {
         }
         fleet.gates[host].signal(Signal::SIGKILL);
         until("all keys have an owner", async || {
-            fleet.sum(others, "weir_partitions_owned").await == 256.0
+            fleet.sum_over(others, "weir_partitions_owned") == 256
         })
         .await;
         if is_whole_host {
@@ -69,8 +69,8 @@ async fn placement_and_failures() {
         } else {
             gates.push(begun.elapsed());
         }
-        fleet.start_again(host).await;
-        fleet.settled(0..3).await;
+        fleet.start_again(host);
+        fleet.wait_until_shared_by(0..3);
     }
     print("all partitions at the host with all requests", moves);
     print("owners after kill -9 of a gate", gates);
@@ -80,7 +80,7 @@ async fn placement_and_failures() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "measures times"]
 async fn planned_moves() {
-    let mut fleet = Fleet::<3>::start(ELASTIC, |gate| gate).await;
+    let mut fleet = EchoFleet::<3>::start(ELASTIC, |gate| gate).await;
     let addresses = fleet.gates.each_ref().map(|gate| gate.http);
     let traffic = Traffic::start(&addresses, CLIENTS, PERIOD);
     for host in (0..3).cycle().take(ROUNDS) {
@@ -89,7 +89,7 @@ async fn planned_moves() {
             .redirect(&[addresses[(host + 1) % 3], addresses[(host + 2) % 3]])
             .await;
         fleet.stop(host, Signal::SIGTERM).await;
-        fleet.start_again(host).await;
+        fleet.start_again(host);
         traffic.redirect(&addresses).await;
     }
     for host in (0..3).cycle().take(30) {
@@ -103,7 +103,7 @@ async fn planned_moves() {
             .unwrap()
             .success()
     );
-    fleet.settled([0, 2]).await;
+    fleet.wait_until_shared_by([0, 2]);
     let answers = traffic.finish().await;
     assert_eq!(answers.statuses(), [200]);
     tokio::time::sleep(Duration::from_secs(1)).await;
@@ -126,7 +126,7 @@ async fn one_rate_for_three_hosts() {
         "[[limit]]\nname = \"all\"\nrate = \"20 requests/s\"\nburst = \"20 requests\"";
     const HALF_A_MINUTE: Duration = Duration::from_secs(30);
     for is_owner_killed in [false, true] {
-        let fleet = Fleet::<3>::start(LIMIT, |gate| gate).await;
+        let fleet = EchoFleet::<3>::start(LIMIT, |gate| gate).await;
         let addresses = fleet.gates.each_ref().map(|gate| gate.http);
         let traffic = Traffic::start(&addresses, 9, Duration::from_millis(90));
         tokio::time::sleep(HALF_A_MINUTE).await;
@@ -162,7 +162,7 @@ async fn strict_decisions() {
         ("no limit", String::new()),
         ("a strict quota", strict_quota(20_000)),
     ] {
-        let fleet = Fleet::<3>::start(&limits, |gate| gate).await;
+        let fleet = EchoFleet::<3>::start(&limits, |gate| gate).await;
         let traffic = Traffic::start(
             &fleet.gates.each_ref().map(|gate| gate.http),
             CLIENTS,
@@ -175,7 +175,7 @@ async fn strict_decisions() {
         );
         print(
             "writes to all disks, for 10,000 requests",
-            fleet.sum(0..3, "weir_state_writes_total").await,
+            fleet.sum("weir_state_writes_total"),
         );
     }
 }

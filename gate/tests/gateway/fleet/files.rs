@@ -5,7 +5,7 @@ use std::fs;
 use nix::sys::signal::Signal;
 
 use super::{
-    hosts::Fleet,
+    hosts::EchoFleet,
     strict::{left, strict_quota},
 };
 use crate::gateway::support::{Gate, until};
@@ -19,7 +19,7 @@ async fn a_failed_write_of_the_keys_is_repeated() {
         );
         gate
     };
-    let fleet = Fleet::<1>::start("", block).await;
+    let fleet = EchoFleet::<1>::start("", block).await;
     let gate = &fleet.gates[0];
     gate.logs("cannot save the document and the keys").await;
     let copy = gate.directory().join("state/requests");
@@ -40,7 +40,7 @@ fn cut_counters(gate: &Gate) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_file_that_is_cut_short_gives_way_to_the_copy_or_closes_the_quota() {
-    let mut fleet = Fleet::<2>::start(&strict_quota(50), |gate| gate).await;
+    let mut fleet = EchoFleet::<2>::start(&strict_quota(50), |gate| gate).await;
     let before = left(&fleet.gates[0]).await;
     // Without nodes, no row changes between the two ends.
     fleet.nodes.iter_mut().for_each(|node| node.kill());
@@ -49,11 +49,11 @@ async fn a_file_that_is_cut_short_gives_way_to_the_copy_or_closes_the_quota() {
     }
     cut_counters(&fleet.gates[0]);
     fleet.nodes.iter_mut().for_each(|node| node.restart());
-    fleet.start_again(0).await;
+    fleet.start_again(0);
     assert_eq!(fleet.gates[0].get("/", &[]).await.status, 503);
     fleet.gates[0].logs("it is cut short").await;
     fleet.gates[0].logs("their strict quotas refuse").await;
-    fleet.start_again(1).await;
+    fleet.start_again(1);
     assert_eq!(left(&fleet.gates[0]).await, before - 1);
     fleet.gates[0].logs("the fleet uses other copies").await;
 }

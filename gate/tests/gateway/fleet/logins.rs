@@ -3,7 +3,7 @@
 use futures::future::join_all;
 use serde_json::json;
 
-use super::hosts::Fleet;
+use super::hosts::EchoFleet;
 use crate::gateway::support::{Backend, Received, answer, in_one_window, until};
 
 const MAX_KEYS: usize = 24;
@@ -24,7 +24,7 @@ async fn only_the_quota_of_parallel_guesses_reaches_the_service() {
             )
         })
         .await;
-        let fleet = Fleet::<3>::start("", |gate| gate).await;
+        let fleet = EchoFleet::<3>::start("", |gate| gate).await;
         fleet.apply(&service.requests(LIMIT)).await;
         for gate in fleet.gates.iter().cycle().take(12) {
             assert_eq!(gate.get("/right?user=ada", &[]).await.status, 200);
@@ -72,7 +72,7 @@ async fn only_the_quota_of_parallel_guesses_reaches_the_service() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_strict_limit_refuses_only_the_network_that_fills_its_table() {
     in_one_window(86_400, async || {
-        let fleet = Fleet::<1>::start(&LIMIT.replace("401", "200"), |gate| {
+        let fleet = EchoFleet::<1>::start(&LIMIT.replace("401", "200"), |gate| {
             gate.set("client.trusted_proxies", "['127.0.0.0/8']")
                 .with("WEIR_MAX_KEYS", MAX_KEYS)
         })

@@ -3,9 +3,9 @@
 use std::fs;
 
 use nix::sys::signal::Signal;
-use weir_testkit::{Node, Options, Ran, ZooKeeperServer, wait_until};
+use weir_testkit::{Fleet, Node, Options, Ran, ZooKeeperServer, wait_until};
 
-use super::{hosts::Fleet, strict::strict_quota};
+use super::{hosts::EchoFleet, strict::strict_quota};
 use crate::gateway::support::{Gate, until};
 
 /// Returns the names of the files that a gate has set aside.
@@ -19,8 +19,12 @@ fn set_aside(gate: &Gate) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_gate_brings_neither_routes_nor_counters_into_the_new_fleet_of_its_host() {
-    let mut fleet = Fleet::<1>::start(&strict_quota(50), |gate| gate).await;
-    let ([gate], [node]) = (&mut fleet.gates, &mut fleet.nodes);
+    let mut fleet = EchoFleet::<1>::start(&strict_quota(50), |gate| gate).await;
+    let Fleet {
+        gates: [gate],
+        nodes: [node],
+        ..
+    } = &mut *fleet;
     assert_eq!(gate.get("/", &[]).await.status, 200);
     let copy = gate.directory().join("state/requests");
     until("the gate has saved its routes", async || copy.is_file()).await;

@@ -7,7 +7,7 @@ use weir_model::NodeId;
 use weir_tls::issue::{Authority, Subject};
 
 use super::{
-    hosts::{Fleet, gate_beside},
+    hosts::{EchoFleet, gate_beside},
     traffic::Traffic,
 };
 use crate::gateway::support::{
@@ -33,7 +33,7 @@ async fn three_hosts_serve_envoys_from_one_set_of_limits_while_one_is_killed() {
         gate.set_text("ratelimit.listen", addresses[next.replace(next.get() + 1)])
             .set_text("ratelimit.files", file.parent().unwrap().display())
     };
-    let mut fleet = Fleet::<3>::start("", with_service).await;
+    let mut fleet = EchoFleet::<3>::start("", with_service).await;
     let mut envoys = Vec::new();
     for address in addresses {
         envoys.push(EnvoyConfig::new(&[address]).start().await);
@@ -48,9 +48,9 @@ async fn three_hosts_serve_envoys_from_one_set_of_limits_while_one_is_killed() {
         for tenant in (round - 1) * TENANTS..round * TENANTS {
             send(&envoys[tenant % 3], 1, tenant).await;
         }
-        let copies = (2 * round * TENANTS) as f64;
+        let copies = (2 * round * TENANTS) as u64;
         until("all keys have a copy", async || {
-            fleet.sum(0..3, "weir_keys").await >= copies
+            fleet.sum("weir_keys") >= copies
         })
         .await;
     }
@@ -64,7 +64,7 @@ async fn three_hosts_serve_envoys_from_one_set_of_limits_while_one_is_killed() {
     let others = [(killed + 1) % 3, (killed + 2) % 3];
     fleet.nodes[killed].kill();
     fleet.stop(killed, Signal::SIGKILL).await;
-    fleet.settled(others).await;
+    fleet.wait_until_shared_by(others);
     let [first, second] = others.map(|host| &envoys[host]);
     for tenant in 0..TENANTS {
         let statuses = [send(first, 1, tenant).await, send(second, 2, tenant).await];
@@ -77,7 +77,7 @@ async fn three_hosts_serve_envoys_from_one_set_of_limits_while_one_is_killed() {
 async fn partitions_follow_the_requests_and_planned_moves_lose_no_count() {
     let limits = "[[limit]]\nname = \"strict\"\nquota = \"1M requests/month\"\npromise = \"strict\"\n\
                   [[limit]]\nname = \"elastic\"\nquota = \"1M requests/month\"";
-    let mut fleet = Fleet::<3>::start(limits, |gate| gate).await;
+    let mut fleet = EchoFleet::<3>::start(limits, |gate| gate).await;
     let addresses = fleet.gates.each_ref().map(|gate| gate.http);
     let traffic = Traffic::start(&addresses[..1], 4, Duration::from_millis(20));
     fleet.owned_by(0).await;
@@ -87,11 +87,11 @@ async fn partitions_follow_the_requests_and_planned_moves_lose_no_count() {
     fleet.owned_by(1).await;
     traffic.redirect(&addresses[2..]).await;
     fleet.stop(1, Signal::SIGTERM).await;
-    fleet.start_again(1).await;
+    fleet.start_again(1);
     fleet.owned_by(2).await;
     let mut drain = fleet.nodes[0].weir(&["drain", "node-3"]);
     assert!(drain.status().unwrap().success());
-    fleet.settled(0..2).await;
+    fleet.wait_until_shared_by(0..2);
     let answers = traffic.finish().await;
     assert_eq!(answers.statuses(), [200]);
     assert_eq!(answers.count(200), fleet.backend.received().len());
@@ -112,7 +112,7 @@ async fn partitions_follow_the_requests_and_planned_moves_lose_no_count() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_gate_with_the_certificate_of_another_host_is_refused_and_named_once() {
-    let fleet = Fleet::<1>::start("", |gate| gate).await;
+    let fleet = EchoFleet::<1>::start("", |gate| gate).await;
     let (day, foreign) = (Duration::from_secs(86_400), NodeId::from_u128(7));
     let authority = Authority::create(day).unwrap();
     let issued = authority

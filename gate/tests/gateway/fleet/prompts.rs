@@ -2,7 +2,7 @@
 
 use futures::future::join_all;
 
-use super::{hosts::Fleet, strict::left};
+use super::{hosts::EchoFleet, strict::left};
 use crate::gateway::support::Raw;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -11,7 +11,7 @@ async fn one_of_many_parallel_prompts_passes_a_smaller_quota() {
                          cost = 'model-tokens'\npromise = 'strict'";
     const HEAD: &str =
         "POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 400000\r\nexpect: 100-continue\r\n\r\n";
-    let fleet = Fleet::<2>::start(LIMIT, |gate| gate).await;
+    let fleet = EchoFleet::<2>::start(LIMIT, |gate| gate).await;
     // Less than the whole quota is left from here on.
     left(&fleet.gates[0]).await;
     let prompts = fleet.gates.iter().cycle().take(20).map(async |gate| {

@@ -1,6 +1,6 @@
 //! `/readyz` of a gate that serves worse than the others.
 
-use super::hosts::Fleet;
+use super::hosts::EchoFleet;
 use crate::gateway::support::{Client, Gate, request, until};
 
 async fn fails_with(gate: &Gate, reason: &str) {
@@ -13,7 +13,7 @@ async fn fails_with(gate: &Gate, reason: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_gate_is_not_ready_when_removed_or_without_a_lease_unless_no_gate_has_one() {
-    let mut fleet = Fleet::<3>::start("", |gate| gate).await;
+    let mut fleet = EchoFleet::<3>::start("", |gate| gate).await;
     fleet.nodes[2].kill();
     fails_with(&fleet.gates[2], "no lease although other gates have one").await;
     fleet.nodes[2].restart();
@@ -33,7 +33,7 @@ async fn a_gate_is_not_ready_when_removed_or_without_a_lease_unless_no_gate_has_
 #[tokio::test(flavor = "multi_thread")]
 async fn a_gate_with_only_ports_for_applications_has_the_actions_when_it_is_ready() {
     let only_api = |gate: Gate| gate.without("http.listen").with_api();
-    let fleet = Fleet::<1>::start("[[action]]\nname = \"export\"", only_api).await;
+    let fleet = EchoFleet::<1>::start("[[action]]\nname = \"export\"", only_api).await;
     let gate = &fleet.gates[0];
     let headers = [("host", "localhost"), ("content-type", "application/json")];
     let call = request("POST", "/v1/take", &headers, r#"{"action":"export"}"#);

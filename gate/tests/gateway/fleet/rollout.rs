@@ -13,7 +13,7 @@ use std::{
 use tokio::{task::JoinSet, time::interval};
 use weir_testkit::Node;
 
-use super::hosts::Fleet;
+use super::hosts::EchoFleet;
 use crate::gateway::support::{Backend, Client, answer, free_address, get, until};
 
 /// The number of users. Their addresses appear only in `X-Forwarded-For`.
@@ -25,7 +25,7 @@ const CONNECTIONS: u32 = 24;
 pub(super) struct Rollout {
     /// They end before the fleet does.
     clients: JoinSet<()>,
-    pub fleet: Fleet<3>,
+    pub fleet: EchoFleet<3>,
     name: String,
     /// The failures of `new`, in a thousand requests.
     failures: Arc<AtomicU32>,
@@ -46,7 +46,7 @@ impl Rollout {
     /// Applies the new service to a share of the users, and then sends `rate` requests/s. Both
     /// services fail `usual` of a thousand requests.
     pub(super) async fn start(share: &str, rate: u32, usual: u32) -> Self {
-        let fleet = Fleet::start("", |gate| {
+        let fleet = EchoFleet::start("", |gate| {
             gate.set("client.trusted_proxies", "['127.0.0.0/8']")
         })
         .await;

@@ -3,9 +3,10 @@
 use std::{fs, path::PathBuf, time::Duration};
 
 use nix::sys::signal::Signal;
+use weir_testkit::FleetGate as _;
 
 use super::{
-    hosts::{Fleet, gate_beside, ready},
+    hosts::{EchoFleet, gate_beside},
     traffic::{Answers, Traffic},
 };
 use crate::gateway::support::{Gate, until};
@@ -23,7 +24,7 @@ pub(super) async fn spend_with_kills(
     (kills, between): (usize, usize),
     (clients, period): (usize, Duration),
 ) -> (Answers, usize) {
-    let mut fleet = Fleet::<3>::start(&strict_quota(quota), |gate| gate).await;
+    let mut fleet = EchoFleet::<3>::start(&strict_quota(quota), |gate| gate).await;
     let addresses = fleet.gates.each_ref().map(|gate| gate.http);
     let traffic = Traffic::start(&[], clients, period);
     for _ in 0..kills {
@@ -33,8 +34,8 @@ pub(super) async fn spend_with_kills(
         fleet.gates[owner].signal(Signal::SIGKILL);
         traffic.redirect(&[]).await;
         fleet.gates[owner].ended().await;
-        fleet.start_again(owner).await;
-        fleet.settled(0..3).await;
+        fleet.start_again(owner);
+        fleet.wait_until_shared_by(0..3);
     }
     traffic.redirect(&addresses).await;
     traffic.gets(clients, 429).await;
@@ -69,13 +70,13 @@ async fn a_killed_owner_costs_only_the_requests_in_flight() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_quota_survives_the_loss_of_all_hosts_and_waits_for_its_files() {
     const STEP: usize = 100;
-    let mut fleet = Fleet::<3>::start(&strict_quota(100 * STEP), |gate| gate).await;
+    let mut fleet = EchoFleet::<3>::start(&strict_quota(100 * STEP), |gate| gate).await;
     for _ in 0..STEP + 20 {
         // A busy machine can stall the nodes for longer than a lease, and a strict limit refuses meanwhile.
         left(&fleet.gates[0]).await;
     }
     fleet.owned_by(0).await;
-    fleet.settled(0..3).await;
+    fleet.wait_until_shared_by(0..3);
     let before = left(&fleet.gates[0]).await;
     fleet.nodes.iter_mut().for_each(|node| node.kill());
     for host in 0..3 {
@@ -84,7 +85,7 @@ async fn a_quota_survives_the_loss_of_all_hosts_and_waits_for_its_files() {
     fleet.nodes.iter_mut().for_each(|node| node.restart());
     let mut empty = gate_beside(&fleet.nodes[1]);
     empty.spawn();
-    ready(&mut empty).await;
+    empty.wait_until_ready();
     empty.metric_reaches("weir_partitions_owned", 256.0).await;
     assert_eq!(empty.metric("weir_partitions_incomplete").await, 256.0);
     assert_eq!(empty.get("/", &[]).await.status, 503);
@@ -96,7 +97,7 @@ async fn a_quota_survives_the_loss_of_all_hosts_and_waits_for_its_files() {
     })
     .await;
     for host in 0..3 {
-        fleet.start_again(host).await;
+        fleet.start_again(host);
     }
     let after = left(&empty).await;
     assert!(
@@ -111,7 +112,7 @@ async fn a_single_gate_refuses_without_a_disk_and_loses_nothing_in_a_restart() {
         gate.write("state", "a file in place of the directory");
         gate
     };
-    let mut fleet = Fleet::<1>::start(&strict_quota(10_000), block).await;
+    let mut fleet = EchoFleet::<1>::start(&strict_quota(10_000), block).await;
     let gate = &fleet.gates[0];
     gate.logs("cannot write the state directory").await;
     assert_eq!(gate.get("/", &[]).await.status, 503);
@@ -124,17 +125,17 @@ async fn a_single_gate_refuses_without_a_disk_and_loses_nothing_in_a_restart() {
     .await;
     // The next run has another file, but nothing was admitted that it could lack.
     fleet.stop(0, Signal::SIGTERM).await;
-    fleet.start_again(0).await;
+    fleet.start_again(0);
     fs::remove_file(fleet.gates[0].directory().join("state")).unwrap();
     let before = left(&fleet.gates[0]).await;
     fleet.stop(0, Signal::SIGTERM).await;
-    fleet.start_again(0).await;
+    fleet.start_again(0);
     assert_eq!(left(&fleet.gates[0]).await, before - 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_quota_survives_a_crash_during_a_reload() {
-    let mut fleet = Fleet::<1>::start(&strict_quota(10), |gate| gate).await;
+    let mut fleet = EchoFleet::<1>::start(&strict_quota(10), |gate| gate).await;
     assert_eq!(left(&fleet.gates[0]).await, 9);
     // Without a node the new process does not become ready, but it has a newer file of its own.
     fleet.nodes[0].kill();
@@ -152,22 +153,22 @@ async fn a_quota_survives_a_crash_during_a_reload() {
     until("the new process has a file", async || files() == 2).await;
     fleet.gates[0].spawn();
     fleet.nodes[0].restart();
-    ready(&mut fleet.gates[0]).await;
+    fleet.gates[0].wait_until_ready();
     assert_eq!(left(&fleet.gates[0]).await, 8);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_fleet_continues_the_quotas_in_the_files_of_its_gates() {
     let limits = strict_quota(50);
-    let mut fleet = Fleet::<2>::start(&limits, |gate| gate).await;
+    let mut fleet = EchoFleet::<2>::start(&limits, |gate| gate).await;
     left(&fleet.gates[0]).await;
     fleet.stop(0, Signal::SIGTERM).await;
     let before = left(&fleet.gates[1]).await;
     fleet.stop(1, Signal::SIGTERM).await;
-    let mut fleet = fleet.begin_anew(&limits).await;
+    let mut fleet = fleet.begin_anew(&limits);
     // This gate has handed its partitions over, so its count is outdated.
-    fleet.start_again(0).await;
+    fleet.start_again(0);
     assert_eq!(fleet.gates[0].get("/", &[]).await.status, 503);
-    fleet.start_again(1).await;
+    fleet.start_again(1);
     assert_eq!(left(&fleet.gates[0]).await, before - 1);
 }

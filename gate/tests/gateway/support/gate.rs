@@ -14,7 +14,7 @@ use nix::{
 };
 use serde_json::Value;
 use tempfile::TempDir;
-use weir_testkit::{GateLauncher, wait_until};
+use weir_testkit::{FleetGate, GateLauncher, wait_until};
 
 use super::{
     client::{Body, Client, Reply, get},
@@ -165,11 +165,13 @@ impl Gate {
 
     /// Waits until it serves.
     pub(crate) async fn serving(&mut self) {
-        until("the gate serves", async || {
-            assert_eq!(self.process().exit_status(), None, "the gate has ended");
-            !self.announcements().is_empty()
-        })
-        .await;
+        until("the gate serves", async || self.has_announced()).await;
+    }
+
+    /// Returns true once the process serves. It must not have ended.
+    fn has_announced(&mut self) -> bool {
+        assert_eq!(self.process().exit_status(), None, "the gate has ended");
+        !self.announcements().is_empty()
     }
 
     /// Starts the process, and waits until it serves.
@@ -288,6 +290,20 @@ fn has_ended(pid: Pid) -> bool {
         return true;
     };
     status.contains("\nState:\tZ") && status.contains("\nThreads:\t1\n")
+}
+
+impl FleetGate for Gate {
+    fn admin(&self) -> SocketAddr {
+        self.admin
+    }
+
+    fn wait_until_ready(&mut self) {
+        wait_until("the gate serves", || self.has_announced());
+        wait_until("the gate is ready", || {
+            let response = weir_testkit::http::get(self.admin, "/readyz", "");
+            response.unwrap().status == 200
+        });
+    }
 }
 
 impl Drop for Gate {
