@@ -2,7 +2,7 @@
 
 use std::{
     net::{Ipv4Addr, SocketAddr},
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::Command,
 };
 
@@ -78,6 +78,12 @@ impl Gate {
         self.wait_until_ready();
     }
 
+    /// Restarts a gate that may not become ready, such as one whose node is down.
+    pub fn restart_without_waiting(&mut self) {
+        self.process.kill();
+        self.process = self.launcher.start(&[]);
+    }
+
     /// Starts the gate of a node, and does not wait.
     pub fn beside(node: &Node, configure: impl FnOnce(&mut GateLauncher)) -> Self {
         Self::start(|launcher| {
@@ -85,6 +91,11 @@ impl Gate {
             launcher.set_text("peers.listen", &free_address().to_string());
             configure(launcher);
         })
+    }
+
+    /// Returns the directory of the gate's files.
+    pub fn directory(&self) -> &Path {
+        self.directory.path()
     }
 
     /// Returns a path in the gate's directory.

@@ -72,6 +72,11 @@ impl GateLauncher {
         self.set("client.trusted_proxies", "['127.0.0.1/32']");
     }
 
+    /// Lets the gate write `access.log` in its directory.
+    pub fn record_requests(&mut self) {
+        self.set_path("log.access", &self.directory.join("access.log"));
+    }
+
     /// Lets the gate write `usage.log` in its directory.
     pub fn record_usage(&mut self) {
         self.set_path("log.usage", &self.directory.join("usage.log"));

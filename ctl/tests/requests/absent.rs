@@ -4,7 +4,9 @@ use std::fs;
 
 use weir_testkit::{Node, Options, Znodes, ZooKeeperServer, wait_until};
 
-use super::support::{Gate, add_key, document, lone_node, service, weir, with_file};
+use super::support::{
+    Answers as _, add_key, document, gate_beside, lone_node, service, weir, with_file,
+};
 
 /// Waits until `weir status` has this exit code and this text. Returns its first line.
 #[track_caller]
@@ -38,7 +40,7 @@ fn the_status_says_why_a_member_stays_and_what_its_absence_stops() {
         &format!("{elastic}promise = \"strict\"\n"),
     )
     .text();
-    let mut gate = Gate::beside(&third);
+    let mut gate = gate_beside(&third);
     gate.answers("/open", "", "200 1");
     weir(&third, "lock reboot --keep -- true").text();
     let znodes = Znodes::connect(&zookeeper.connect_string());
@@ -52,7 +54,7 @@ fn the_status_says_why_a_member_stays_and_what_its_absence_stops() {
     });
 
     third.kill();
-    gate.kill();
+    gate.process.kill();
     status_says(
         &first,
         1,
@@ -99,7 +101,7 @@ fn the_status_names_what_a_fleet_lacks_that_has_begun_anew() {
     let mut node = lone_node(&zookeeper, "");
     with_file(&node, "apply -", &document(service(), "1")).text();
     let key = add_key(&node, "acme");
-    let gate = Gate::beside(&node);
+    let gate = gate_beside(&node);
     gate.answers("/closed", &key, "200 acme");
     let backup = weir(&node, "backup -").text();
 

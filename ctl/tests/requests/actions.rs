@@ -3,14 +3,16 @@
 use std::{
     fs,
     io::{self, Write as _},
-    os::unix::net::UnixStream,
+    net::TcpStream,
     time::Duration,
 };
 
 use serde_json::json;
-use weir_testkit::{Node, Options, Ran, ZooKeeperServer, wait_until};
+use weir_testkit::{Gate, Node, Options, Ran, ZooKeeperServer, wait_until};
 
-use super::support::{Gate, document, lone_node, old_daemon, service, weir, weir_in, with_file};
+use super::support::{
+    document, gate_alone, gate_beside, lone_node, old_daemon, service, weir, weir_in, with_file,
+};
 use crate::support::Daemon;
 
 /// A file whose buckets gain no token during a test.
@@ -29,7 +31,7 @@ pub(super) fn take(gate: &Gate, call: &str) -> bool {
         .split(' ')
         .flat_map(|word| word.splitn(2, '='))
         .collect();
-    let mut stream = UnixStream::connect(gate.directory.path().join("redis.sock")).unwrap();
+    let mut stream = TcpStream::connect(gate.redis).unwrap();
     stream
         .set_read_timeout(Some(Duration::from_secs(30)))
         .unwrap();
@@ -44,7 +46,7 @@ pub(super) fn take(gate: &Gate, call: &str) -> bool {
 }
 
 pub(super) fn ask(gate: &Gate, words: &str) -> Ran {
-    let here = gate.directory.path();
+    let here = gate.directory();
     weir_in(
         here,
         &format!("--address {}/weir-gate.sock {words}", here.display()),
@@ -52,7 +54,7 @@ pub(super) fn ask(gate: &Gate, words: &str) -> Ran {
 }
 
 fn lone_gate() -> Gate {
-    let gate = Gate::alone(FILE);
+    let gate = gate_alone(FILE);
     wait_until("the gate explains calls", || {
         ask(&gate, "explain free").code == Some(0)
     });
@@ -132,7 +134,7 @@ fn a_reset_takes_the_key_of_an_explanation_or_the_values_of_a_call() {
 
 #[test]
 fn a_reset_names_the_bucket_of_one_plan_or_those_of_all() {
-    let gate = Gate::alone(&FILE.replace(r#""unlimited""#, r#""1 requests/day""#));
+    let gate = gate_alone(&FILE.replace(r#""unlimited""#, r#""1 requests/day""#));
     wait_until("the gate explains calls", || {
         ask(&gate, "explain free").code == Some(0)
     });
@@ -154,7 +156,7 @@ fn a_node_without_a_gate_explains_lists_and_resets() {
     with_file(&node, "apply -", FILE).expect(0, &["+ action sms"]);
     weir(&node, "explain smss").expect(2, &["no such action"]);
     weir(&node, "explain sms").fails_with("runs a gate");
-    let gate = Gate::beside(&other);
+    let gate = gate_beside(&other);
     let explain = || weir(&node, "explain sms phone=7 --json");
     wait_until("the limit is used up", || {
         explain().code == Some(0)

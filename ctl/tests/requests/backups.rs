@@ -6,7 +6,8 @@ use serde_json::{Value, json};
 use weir_testkit::{Node, Options, Ran, Znodes, ZooKeeperServer, closed_pipe, wait_until};
 
 use super::support::{
-    Client, Gate, add_key, customers, document, lone_node, old_daemon, service, weir, with_file,
+    Answers as _, Client, add_key, customers, document, gate_beside, lone_node, old_daemon,
+    service, weir, with_file,
 };
 use crate::support::Daemon;
 
@@ -32,7 +33,7 @@ fn a_new_fleet_gets_everything_but_the_hosts_of_the_old_one() {
     let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
     let [old, new] = ["", "/new"].map(|path| lone_node(&zookeeper, path));
     let service = service();
-    let gate = Gate::beside(&old);
+    let gate = gate_beside(&old);
     for rate in 1..=3 {
         with_file(&old, "apply -", &limits(rate)).text();
         with_file(&old, "apply -", &document(service, &rate.to_string())).text();
@@ -110,7 +111,7 @@ fn a_new_fleet_gets_everything_but_the_hosts_of_the_old_one() {
     let znodes = Znodes::connect(&format!("{}/new", zookeeper.connect_string()));
     assert_eq!(znodes.read("/later/feature").unwrap(), b"\xff\0");
     assert_eq!(znodes.children("/roster").len(), 1);
-    Gate::beside(&new).answers("/closed", &key, "200 acme");
+    gate_beside(&new).answers("/closed", &key, "200 acme");
     weir(&new, "rollback").expect(0, &["3000 packets/s → 2000 packets/s"]);
 }
 
@@ -124,7 +125,7 @@ fn a_running_fleet_keeps_its_newer_data_and_gets_its_history_back() {
             "[[limit]]\nname = \"all\"\nroutes = [\"closed\"]\nquota = \"1000000 requests/month\"";
         format!("{}{limit}\npromise = \"strict\"\n", document(service, mark))
     };
-    let gate = Gate::beside(&node);
+    let gate = gate_beside(&node);
     for rate in 1..=2 {
         with_file(&node, "apply -", &limits(rate)).text();
         with_file(&node, "apply -", &with_quota(&rate.to_string())).text();
@@ -142,13 +143,13 @@ fn a_running_fleet_keeps_its_newer_data_and_gets_its_history_back() {
     let added = add_key(&node, "added");
     gate.answers("/closed", &added, "200 added");
     gate.answers("/open", "", "200 3");
-    let left = || Client::connect(gate.http).unwrap().left("/closed", &kept);
+    let left = || Client::connect(gate.proxy).unwrap().left("/closed", &kept);
     let (before, mut admitted) = (left(), 0);
 
     Znodes::below(&zookeeper.connect_string(), "/weir").delete(&["/test"]);
     let restored = thread::scope(|scope| {
         let restore = scope.spawn(|| with_file(&node, "restore - --timeout 60s", &backup));
-        let mut client = Client::connect(gate.http).unwrap();
+        let mut client = Client::connect(gate.proxy).unwrap();
         loop {
             let is_last = restore.is_finished();
             let answers = [&kept, &added, &revoked].map(|key| client.get("/closed", key).unwrap());

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use weir_testkit::{Node, Options, ZooKeeperServer, wait_until};
 
-use super::support::{Client, Gate, document, service, weir, with_file};
+use super::support::{Answers as _, Client, document, gate_beside, service, weir, with_file};
 
 const LIMIT: &str = "[[limit]]\nname = \"few\"\nroutes = [\"closed\"]\nper = [\"address\"]\n\
                      rate = \"1 requests/day\"\nburst = \"3 requests\"";
@@ -20,7 +20,7 @@ fn a_node_without_a_gate_shows_the_sums_of_all_gates() {
     let status = || weir(&third, "status --json").json();
     assert_eq!(status()["gates"], Value::Array(Vec::new()));
     with_file(&third, "apply -", &(document(service(), "mark") + LIMIT)).text();
-    let mut gates = [&first, &second].map(Gate::beside);
+    let mut gates = [&first, &second].map(gate_beside);
     wait_until("two gates are ready and share all partitions", || {
         let gates = &status()["gates"];
         let is_ready =
@@ -28,7 +28,7 @@ fn a_node_without_a_gate_shows_the_sums_of_all_gates() {
         is_ready(0) && is_ready(1) && sum(gates, "/partitions") == 256.0
     });
     for gate in gates.iter().cycle().take(8) {
-        let mut client = Client::connect(gate.http).unwrap();
+        let mut client = Client::connect(gate.proxy).unwrap();
         client.get("/closed", "wrong").unwrap();
     }
     // A gate that replies late is left out of the sums.
@@ -56,7 +56,7 @@ fn a_node_without_a_gate_shows_the_sums_of_all_gates() {
     wait_until("all partitions have a backup", || {
         sum(&status()["gates"], "/backups") == 256.0
     });
-    gates[1].kill();
+    gates[1].process.kill();
     wait_until("one gate has all partitions", || {
         let gates = &status()["gates"];
         gates[0]["partitions"] == 256 && gates[1].is_null()

@@ -6,7 +6,7 @@ use serde_json::json;
 use tempfile::TempDir;
 use weir_testkit::wait_until;
 
-use super::support::{EDGE, Gate, document, service, weir_in};
+use super::support::{Answers as _, EDGE, document, gate_alone, service, weir_in};
 
 fn with_edge(text: &str) -> TempDir {
     let directory = tempfile::tempdir().unwrap();
@@ -116,8 +116,8 @@ fn a_file_of_keys_has_only_hashes_and_loses_none() {
 #[test]
 fn a_gate_without_a_node_follows_its_keys_and_its_log_can_be_replayed() {
     let text = document(service(), "first");
-    let gate = Gate::alone(&text);
-    let here = gate.directory.path();
+    let gate = gate_alone(&text);
+    let here = gate.directory();
     let added = weir_in(here, "key add partners acme --file edge.toml --json").json();
     let [id, key] = ["id", "key"].map(|field| added[field].as_str().unwrap());
     for _ in 0..3 {

@@ -11,7 +11,7 @@ use std::{
 
 use weir_testkit::{Node, Options, ZooKeeperServer, wait_until};
 
-use super::support::{Client, Gate, document, service, weir, with_file};
+use super::support::{Answers as _, Client, document, gate_beside, service, weir, with_file};
 
 /// Sends requests, every second one on a new connection, until the sender of `stop` is dropped. Returns the
 /// number of each answer.
@@ -35,7 +35,7 @@ fn no_request_fails_while_a_route_changes_and_a_trial_ends() {
     let nodes: [Node; 2] = Node::fleet(&zookeeper.connect_string());
     let service = service();
     with_file(&nodes[0], "apply -", &document(service, "0")).text();
-    let gates = nodes.each_ref().map(Gate::beside);
+    let gates = nodes.each_ref().map(gate_beside);
     let in_force = |mark: &str| {
         gates
             .iter()
@@ -44,7 +44,7 @@ fn no_request_fails_while_a_route_changes_and_a_trial_ends() {
     in_force("0");
 
     let loads = gates.each_ref().map(|gate| {
-        let (address, (running, stop)) = (gate.http, mpsc::channel());
+        let (address, (running, stop)) = (gate.proxy, mpsc::channel());
         (running, thread::spawn(move || load(address, &stop)))
     });
     for change in 1..=20 {
@@ -85,7 +85,7 @@ fn keys_and_routes_outlast_each_process_and_zookeeper() {
         with_file(&one, "apply -", &document(service, mark)).text();
     }
     weir(&one, "key add staff acme").fails_with("no [[auth]] \"staff\" with api_keys");
-    let mut gate = Gate::beside(&two);
+    let mut gate = gate_beside(&two);
     let add = |customer| {
         weir(&one, &format!("key add partners {customer}"))
             .text()
@@ -103,10 +103,7 @@ fn keys_and_routes_outlast_each_process_and_zookeeper() {
     gate.answers("/closed", &other, "401");
     assert!(weir(&two, "key list").text().contains("acme"));
 
-    let copies = [
-        two.path("state/requests.json"),
-        gate.directory.path().join("requests"),
-    ];
+    let copies = [two.path("state/requests.json"), gate.path("state/requests")];
     wait_until("both have saved the last changes", || {
         let mut copies = copies.iter().map(|path| fs::read(path).unwrap_or_default());
         copies.all(|copy| {
@@ -118,13 +115,13 @@ fn keys_and_routes_outlast_each_process_and_zookeeper() {
     });
     zookeeper.kill();
     two.kill();
-    gate.restart();
+    gate.restart_without_waiting();
     gate.answers("/closed", &acme, "200 acme");
 
-    gate.kill();
+    gate.process.kill();
     fs::remove_file(&copies[1]).unwrap();
     two.restart();
-    gate.restart();
+    gate.restart_without_waiting();
     gate.answers("/closed", &acme, "200 acme");
     gate.answers("/closed", &other, "401");
 }
@@ -142,7 +139,7 @@ fn changes_reach_three_hosts_also_among_five_thousand_routes() {
     };
     let base = document(service(), "first");
     with_file(&nodes[0], "apply -", &base).text();
-    let gates = nodes.each_ref().map(Gate::beside);
+    let gates = nodes.each_ref().map(gate_beside);
     gates
         .iter()
         .for_each(|gate| gate.answers("/g0/0", "", "404"));

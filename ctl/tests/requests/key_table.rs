@@ -5,7 +5,8 @@ use std::{collections::BTreeMap, thread};
 use weir_testkit::{Node, Options, Znodes, ZooKeeperServer, wait_until};
 
 use super::support::{
-    Client, Gate, add_key, customers, document, lone_node, old_daemon, service, weir, with_file,
+    Answers as _, Client, add_key, customers, document, gate_beside, lone_node, old_daemon,
+    service, weir, with_file,
 };
 
 pub(super) const MAX_SINGLE_KEYS: usize = 10_000;
@@ -32,7 +33,7 @@ fn keys_move_once_every_member_reads_the_table_and_none_fails_meanwhile() {
     assert_eq!(znodes.children("/api-keys").len(), MAX_SINGLE_KEYS);
     drop(old);
     second.restart();
-    let gate = Gate::beside(&second);
+    let gate = gate_beside(&second);
     gate.answers("/closed", &revoked, "200 revoked");
     wait_until("only the two nodes are members", || {
         weir(&first, "remove edge-old --powered-off");
@@ -44,7 +45,7 @@ fn keys_move_once_every_member_reads_the_table_and_none_fails_meanwhile() {
 
     thread::scope(|scope| {
         let moving = scope.spawn(|| gate.answers("/closed", &add_key(&first, "new"), "200 new"));
-        let mut client = Client::connect(gate.http).unwrap();
+        let mut client = Client::connect(gate.proxy).unwrap();
         while !moving.is_finished() {
             assert_eq!(client.get("/closed", &kept).unwrap(), "200 kept");
         }

@@ -6,16 +6,19 @@ use serde_json::{Value, json};
 use weir_model::requests::ApiKey;
 use weir_testkit::{Node, Options, Ran, Znodes, ZooKeeperServer, program, wait_until};
 
-use super::support::{Gate, customers, document, old_daemon, service, weir, weir_in, with_file};
+use super::support::{
+    Answers as _, customers, document, gate_alone, gate_beside, old_daemon, service, weir, weir_in,
+    with_file,
+};
 
 const KEY: &str = "sk-of/another+gateway-0123";
 
 #[test]
 fn a_key_from_standard_input_is_stored_once_and_never_shown() {
-    let gate = Gate::alone(&document(service(), "mark"));
+    let gate = gate_alone(&document(service(), "mark"));
     let key = |words: &str, input: &str| {
         let mut weir = Command::new(program("weir"));
-        weir.current_dir(&gate.directory)
+        weir.current_dir(gate.directory())
             .args(["key", "--file", "edge.toml"])
             .args(words.split(' '));
         Ran::with_input(weir, input)
@@ -34,13 +37,8 @@ fn a_key_from_standard_input_is_stored_once_and_never_shown() {
 
 #[test]
 fn a_key_expires_and_older_gates_find_no_entry_for_it() {
-    let gate = Gate::alone(&document(service(), "mark"));
-    let key = |words: &str| {
-        weir_in(
-            gate.directory.path(),
-            &format!("key {words} --file edge.toml"),
-        )
-    };
+    let gate = gate_alone(&document(service(), "mark"));
+    let key = |words: &str| weir_in(gate.directory(), &format!("key {words} --file edge.toml"));
     assert_eq!(key("add partners acme --expires 0s").code, Some(2));
     let brief = key("add partners brief --expires 1s").text();
     let added = key("add partners acme --expires 90day --json").json();
@@ -53,7 +51,7 @@ fn a_key_expires_and_older_gates_find_no_entry_for_it() {
     gate.answers("/closed", brief.trim(), "401");
     key("list").expect(0, &["in 89 days", "expired"]);
 
-    let file = fs::read_to_string(gate.directory.path().join("edge.keys")).unwrap();
+    let file = fs::read_to_string(gate.path("edge.keys")).unwrap();
     let record: Value = file.lines().last().unwrap().parse().unwrap();
     assert_eq!(record["auth"], format!("partners until {end}"));
 }
@@ -86,7 +84,7 @@ fn a_key_that_is_added_again_replaces_its_record_in_every_copy() {
     weir(&one, "key revoke partners first").text();
     add("second --expires 1h").text();
     two.restart();
-    Gate::beside(&two).answers("/closed", KEY, "200 second");
+    gate_beside(&two).answers("/closed", KEY, "200 second");
 
     // ZooKeeper loses both.
     has_saved(&one, "second");
@@ -110,8 +108,8 @@ fn a_key_that_is_added_again_replaces_its_record_in_every_copy() {
 fn explain_check_and_replay_show_anonymous_clients() {
     let file = document(service(), "mark").replace("[\"partners\"]", "['partners', 'anonymous']")
         + "[[limit]]\nname = 'daily'\nper = 'customer'\nrate = '9 requests/s'\nplans.anonymous = '1 requests/day'";
-    let gate = Gate::alone(&file);
-    let here = gate.directory.path();
+    let gate = gate_alone(&file);
+    let here = gate.directory();
     for (key, status) in [("", "200"), ("", "429"), ("wrong", "401")] {
         gate.answers("/closed", key, status);
     }

@@ -3,7 +3,9 @@
 use serde_json::{Value, json};
 use weir_testkit::{Options, ZooKeeperServer, wait_until};
 
-use super::support::{Client, Gate, add_key, document, lone_node, service, weir, with_file};
+use super::support::{
+    Answers as _, Client, add_key, document, gate_beside, lone_node, service, weir, with_file,
+};
 
 const LIMIT: &str = "[[limit]]\nname = \"quota\"\nroutes = [\"closed\"]\nper = [\"customer\", \"route\"]\n\
                      quota = \"1 requests/month\"\npromise = \"strict\"\n";
@@ -20,7 +22,7 @@ fn a_change_names_a_loss_exactly_if_a_used_quota_opens_again() {
     let mut file = document(service(), "0") + LIMIT;
     with_file(&node, "apply -", &file).text();
     let key = add_key(&node, "acme");
-    let gate = Gate::beside(&node);
+    let gate = gate_beside(&node);
     gate.answers("/closed", &key, "200 acme");
 
     for (step, (from, to)) in [
@@ -41,7 +43,7 @@ fn a_change_names_a_loss_exactly_if_a_used_quota_opens_again() {
         gate.answers("/open", "", &format!("200 {}", step + 1));
         let mut answer = String::new();
         wait_until("the quota is decided", || {
-            answer = Client::connect(gate.http)
+            answer = Client::connect(gate.proxy)
                 .unwrap()
                 .get("/closed", &key)
                 .unwrap();

@@ -6,13 +6,14 @@ use serde_json::json;
 use tokio::runtime::Runtime;
 use tonic::transport::Endpoint;
 use weir_proto::gate::v1::{FeedRequest, feed_client::FeedClient};
-use weir_testkit::{Node, Options, Ran, Znodes, ZooKeeperServer, wait_until};
+use weir_testkit::{Gate, Node, Options, Ran, Znodes, ZooKeeperServer, wait_until};
 
 use super::{
     actions::{ask, take},
     recovery::has_saved,
     support::{
-        Client, Gate, add_key, document, lone_node, old_daemon, service, weir, weir_in, with_file,
+        Answers as _, Client, add_key, document, gate_alone, gate_beside, lone_node, old_daemon,
+        service, weir, weir_in, with_file,
     },
 };
 
@@ -28,7 +29,7 @@ fn file() -> String {
 /// Runs the commands of a customer's life. `customer` runs `weir customer` with further words.
 fn change_and_observe(gate: &Gate, key: &str, customer: impl Fn(&str) -> Ran) {
     let exports = || {
-        let mut client = Client::connect(gate.http).unwrap();
+        let mut client = Client::connect(gate.proxy).unwrap();
         (0..20)
             .take_while(|_| client.get("/export", key).unwrap() == "200")
             .count()
@@ -109,7 +110,7 @@ fn change_and_observe(gate: &Gate, key: &str, customer: impl Fn(&str) -> Ran) {
 
 #[test]
 fn a_gate_alone_follows_its_file_and_ends_overrides_by_its_clock() {
-    let gate = Gate::alone(&file());
+    let gate = gate_alone(&file());
     let key = ask(&gate, "key --file edge.toml add partners acme").text();
     let key = key.trim();
     let customer = |words: &str| ask(&gate, &format!("customer --file edge.toml {words}"));
@@ -131,7 +132,7 @@ fn a_gate_alone_follows_its_file_and_ends_overrides_by_its_clock() {
     });
     assert!(!take(&gate, "sms customer=org/12"));
     fs::write(
-        gate.directory.path().join("other.toml"),
+        gate.path("other.toml"),
         file().replace("exports", "imports"),
     )
     .unwrap();
@@ -148,10 +149,10 @@ fn a_gate_alone_follows_its_file_and_ends_overrides_by_its_clock() {
             "not seconds",
         ),
     ] {
-        fs::write(gate.directory.path().join("edge.customers"), line).unwrap();
+        fs::write(gate.path("edge.customers"), line).unwrap();
         customer("list").fails_with(cause);
     }
-    fs::write(gate.directory.path().join("edge.customers"), "{}").unwrap();
+    fs::write(gate.path("edge.customers"), "{}").unwrap();
     customer("list").fails_with("edge.customers: missing field `customer` at line 1");
 }
 
@@ -162,7 +163,7 @@ fn overrides_reach_other_hosts_and_outlast_documents_nodes_and_zookeeper() {
     let file = file();
     with_file(&first, "apply -", &file).text();
     let key = add_key(&first, "acme");
-    let mut gate = Gate::beside(&second);
+    let mut gate = gate_beside(&second);
     wait_until("the gate counts", || {
         weir(&first, "customer show partners/acme --json")
             .output
@@ -205,18 +206,18 @@ fn overrides_reach_other_hosts_and_outlast_documents_nodes_and_zookeeper() {
     }
     drop(old);
 
-    let saved = gate.directory.path().join("requests");
+    let saved = gate.path("state/requests");
     wait_until("the gate has saved the suspension", || {
         String::from_utf8_lossy(&fs::read(&saved).unwrap()).contains("suspended")
     });
     zookeeper.kill();
     second.kill();
-    gate.restart();
+    gate.restart_without_waiting();
     gate.answers("/closed", &key, "403");
-    gate.kill();
+    gate.process.kill();
     fs::remove_file(saved).unwrap();
     second.restart();
-    gate.restart();
+    gate.restart_without_waiting();
     gate.answers("/closed", &key, "403");
     weir(&second, "customer list").expect(0, &["suspended", "may be outdated"]);
     wait_until("a count without an owner is unknown", || {

@@ -3,9 +3,11 @@
 use std::{fs, path::Path, process::Command};
 
 use serde_json::json;
-use weir_testkit::{Node, Options, Ran, ZooKeeperServer, program, wait_until};
+use weir_testkit::{Gate, Node, Options, Ran, ZooKeeperServer, program, wait_until};
 
-use super::support::{Client, Gate, document, service, weir, weir_in, with_file};
+use super::support::{
+    Answers as _, Client, document, gate_alone, gate_beside, service, weir, weir_in, with_file,
+};
 use crate::support::Daemon;
 
 /// Limits with buckets that gain no token during a test.
@@ -30,7 +32,7 @@ concurrent = "5 requests"
 "#;
 
 fn status(gate: &Gate, key: &str) -> String {
-    Client::connect(gate.http)
+    Client::connect(gate.proxy)
         .unwrap()
         .get("/closed", key)
         .unwrap()
@@ -44,8 +46,8 @@ fn key(added: Ran) -> String {
 #[test]
 fn a_gate_without_a_node_answers_its_user() {
     let service = service();
-    let gate = Gate::alone(&(document(service, "mark") + LIMITS));
-    let here = gate.directory.path();
+    let gate = gate_alone(&(document(service, "mark") + LIMITS));
+    let here = gate.directory();
     let key = key(weir_in(
         here,
         "key add partners acme --file edge.toml --json",
@@ -185,7 +187,7 @@ fn any_node_explains_and_resets_a_strict_limit_that_refuses_without_an_owner() {
     let explain = format!("explain GET http://a/closed -H x-api-key:{key} --json");
     weir(&nodes[0], &explain).fails_with("no reachable member of the fleet runs a gate");
 
-    let gate = Gate::beside(&nodes[1]);
+    let gate = gate_beside(&nodes[1]);
     gate.answers("/closed", &key, "200 acme");
     gate.answers("/closed", &key, "429");
     // A strict limit decides nothing while the disk or the lease is late.
@@ -217,7 +219,7 @@ fn any_node_explains_and_resets_a_strict_limit_that_refuses_without_an_owner() {
 
 #[test]
 fn an_explanation_has_the_refusal_and_the_charge_that_the_gate_would_choose() {
-    let gate = Gate::alone(
+    let gate = gate_alone(
         r#"version = 2
 service = [{ name = "app", endpoints = "http://127.0.0.1:9" }]
 route = [
@@ -231,7 +233,7 @@ limit = [
   { name = "long", routes = ["open", "shut"], rate = "1 requests/h", burst = "1 requests", refusal.status = 403 },
 ]"#,
     );
-    let here = gate.directory.path();
+    let here = gate.directory();
     let socket = here.join("weir-gate.sock");
     let run = |words| {
         weir_in(
@@ -266,7 +268,7 @@ limit = [
 
 /// Runs `weir` as the user of a gate alone, in its directory.
 fn as_user(gate: &Gate, words: &str, input: &str) -> Ran {
-    let here = gate.directory.path();
+    let here = gate.directory();
     let mut weir = Command::new(program("weir"));
     weir.env_clear()
         .env("XDG_RUNTIME_DIR", here)
@@ -279,7 +281,7 @@ fn as_user(gate: &Gate, words: &str, input: &str) -> Ran {
 }
 
 fn blocking_gate() -> Gate {
-    let gate = Gate::alone(BLOCKING);
+    let gate = gate_alone(BLOCKING);
     wait_until("the gate takes questions", || {
         as_user(&gate, "explain GET http://a/open", "").code == Some(0)
     });
@@ -310,7 +312,7 @@ fn an_explanation_reads_a_body() {
             "{body}"
         );
     }
-    let file = gate.directory.path().join("body.json");
+    let file = gate.path("body.json");
     fs::write(&file, r#"{"model":"o3"}"#).unwrap();
     let expected = [
         "left for hash:",
@@ -348,11 +350,7 @@ fn a_reset_with_a_file_ends_a_block_in_the_gate_of_that_file() {
     weir("explain GET http://a/open").expect(0, &["a refusal blocks the key for 900 s"]);
     gate.answers("/open", "", "429");
     weir("explain GET http://a/open").expect(0, &["blocked for another", "by limit guesses"]);
-    fs::write(
-        gate.directory.path().join("other.toml"),
-        BLOCKING.replace("large", "small"),
-    )
-    .unwrap();
+    fs::write(gate.path("other.toml"), BLOCKING.replace("large", "small")).unwrap();
     for (words, message) in [
         (
             "guesses 127.0.0.1 --file other.toml",
@@ -370,7 +368,7 @@ fn a_reset_with_a_file_ends_a_block_in_the_gate_of_that_file() {
         weir(&format!("limits reset {words}")).fails_with(message);
     }
     let status = || {
-        Client::connect(gate.http)
+        Client::connect(gate.proxy)
             .unwrap()
             .get("/open", "")
             .unwrap()
@@ -384,8 +382,8 @@ fn a_reset_with_a_file_ends_a_block_in_the_gate_of_that_file() {
 fn apply_warns_of_secrets_and_files_that_a_gate_lacks() {
     let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
     let [node, other] = Node::fleet(&zookeeper.connect_string());
-    let gate = Gate::beside(&other);
-    let [keys, authorities] = ["keys.json", "ca.pem"].map(|name| gate.directory.path().join(name));
+    let gate = gate_beside(&other);
+    let [keys, authorities] = ["keys.json", "ca.pem"].map(|name| gate.path(name));
     let file = format!(
         r#"version = 2
 auth = [{{ name = "users", jwt = {{ issuer = "https://id.test", audience = "api", jwks = {keys:?} }} }}]

@@ -9,7 +9,7 @@ use std::{
 use serde_json::{Value, json};
 use weir_testkit::wait_until;
 
-use super::support::{Gate, weir_in};
+use super::support::{gate_alone, weir_in};
 
 const ROUTES: &str = r#"version = 2
 defaults = { auth = [] }
@@ -237,7 +237,7 @@ fn limits_that_the_log_cannot_evaluate_are_named_with_the_reason() {
 #[test]
 fn a_replay_of_the_file_in_force_agrees_with_the_gate() {
     const REQUESTS: usize = 150;
-    let gate = Gate::alone(&file(&[
+    let gate = gate_alone(&file(&[
         "per = 'address'\ncount.status = [400, 401, 403, 429]\nrate = '9 requests/day'\nmode = 'shadow'",
         "per = 'header:x-tenant'\nrate = '12 requests/day'",
         "per = ['host', 'path:id']\nroutes = 'user'\nonly.methods = 'POST'\nmode = 'shadow'",
@@ -259,19 +259,21 @@ fn a_replay_of_the_file_in_force_agrees_with_the_gate() {
         "x-tenant: a\r\n",
         "x-tenant: a\r\nx-tenant: b\r\n",
     ];
-    wait_until("the gate listens", || TcpStream::connect(gate.http).is_ok());
+    wait_until("the gate listens", || {
+        TcpStream::connect(gate.proxy).is_ok()
+    });
     for number in 0..REQUESTS {
         let method = ["GET", "POST"][number % 2];
         let target = targets[number % targets.len()];
         let tenant = tenants[number % tenants.len()];
-        let mut stream = TcpStream::connect(gate.http).unwrap();
+        let mut stream = TcpStream::connect(gate.proxy).unwrap();
         let head = format!(
             "{method} {target} HTTP/1.1\r\nhost: A.shop.test\r\n{tenant}connection: close\r\n\r\n"
         );
         stream.write_all(head.as_bytes()).unwrap();
         stream.read_to_end(&mut Vec::new()).unwrap();
     }
-    let here = gate.directory.path();
+    let here = gate.directory();
     wait_until("the log has all requests", || {
         let log = fs::read_to_string(here.join("access.log")).unwrap();
         log.ends_with('\n') && log.matches("a.shop.test").count() == REQUESTS

@@ -1,7 +1,6 @@
 //! A service, a gate and a client, all on loopback.
 
 use std::{
-    fs,
     io::{self, BufRead as _, BufReader, Write as _},
     net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream},
     path::Path,
@@ -11,12 +10,8 @@ use std::{
 };
 
 use serde_json::json;
-use tempfile::TempDir;
 use weir_coord::zookeeper::{self, Event, Settings};
-use weir_testkit::{
-    GateLauncher, Node, Process, Ran, ZooKeeperServer, free_port, http::Connection, program,
-    wait_until,
-};
+use weir_testkit::{Gate, Node, Ran, ZooKeeperServer, http::Connection, program, wait_until};
 
 pub(crate) const EDGE: &str = include_str!("../../../model/language/tests/fixtures/edge.toml");
 
@@ -75,10 +70,6 @@ pub(crate) fn old_daemon(zookeeper: &ZooKeeperServer, level: u32) -> impl Sized 
         (handle, events)
     });
     (shell, runtime)
-}
-
-fn free_address() -> SocketAddr {
-    (Ipv4Addr::LOCALHOST, free_port().unwrap()).into()
 }
 
 /// Returns the lines of an HTTP head; none at the end of the stream.
@@ -150,66 +141,30 @@ impl Client {
     }
 }
 
-/// The program `weir-gate`. A failed test prints its log.
-pub(crate) struct Gate {
-    pub(crate) http: SocketAddr,
-    launcher: GateLauncher,
-    process: Process,
-    pub(crate) directory: TempDir,
+/// Starts the gate of a node, and does not wait.
+pub(crate) fn gate_beside(node: &Node) -> Gate {
+    Gate::beside(node, |launcher| launcher.set("workers", "1"))
 }
 
-impl Gate {
-    pub(crate) fn beside(node: &Node) -> Self {
-        Self::start(|launcher, _| {
-            let peers = free_address().to_string();
-            launcher.set_path("node.socket", &node.path("gate.sock"));
-            launcher.set_text("peers.listen", &peers);
-            launcher.set_text("peers.advertise", &peers);
-        })
-    }
-
-    /// Starts a gate without a node. Its files are `edge.toml` and `access.log`.
-    pub(crate) fn alone(document: &str) -> Self {
-        Self::start(|launcher, here| {
-            fs::write(here.join("edge.toml"), document).unwrap();
-            launcher.set_path("requests", &here.join("edge.toml"));
-            launcher.set_path("log.access", &here.join("access.log"));
-        })
-    }
-
-    /// Starts a gate after `prepare` has added to its settings and its directory.
-    fn start(prepare: impl FnOnce(&mut GateLauncher, &Path)) -> Self {
-        let directory = tempfile::tempdir().unwrap();
-        let http = free_address();
-        let mut launcher = GateLauncher::new(directory.path(), http, free_address());
-        launcher.set_path("state_dir", directory.path());
+/// Starts a gate without a node. Its files are `edge.toml` and `access.log`.
+pub(crate) fn gate_alone(document: &str) -> Gate {
+    Gate::alone(document, |launcher| {
         launcher.set("workers", "1");
-        let redis = format!("unix:{}/redis.sock", directory.path().display());
-        launcher.set_text("api.redis", &redis);
-        prepare(&mut launcher, directory.path());
-        let process = launcher.start(&[]);
-        Self {
-            http,
-            launcher,
-            process,
-            directory,
-        }
-    }
+        launcher.record_requests();
+    })
+}
 
-    pub(crate) fn restart(&mut self) {
-        self.kill();
-        self.process = self.launcher.start(&[]);
-    }
-
-    pub(crate) fn kill(&mut self) {
-        self.process.kill();
-    }
-
+/// Expectations of a gate in front of [`service`].
+pub(crate) trait Answers {
     /// Waits until a request gets this status and mark.
+    fn answers(&self, path: &str, key: &str, expected: &str);
+}
+
+impl Answers for Gate {
     #[track_caller]
-    pub(crate) fn answers(&self, path: &str, key: &str, expected: &str) {
+    fn answers(&self, path: &str, key: &str, expected: &str) {
         wait_until(&format!("{path} is answered with {expected}"), || {
-            let answer = Client::connect(self.http).and_then(|mut client| client.get(path, key));
+            let answer = Client::connect(self.proxy).and_then(|mut client| client.get(path, key));
             answer.is_ok_and(|answer| answer == expected)
         });
     }
