@@ -42,7 +42,7 @@ pub use rerun::{is_own_process, rerun_in_own_process};
 pub use server::{Options, ZooKeeperServer, free_port};
 pub use shop::Shop;
 pub use wait::{DEADLINE, until, until_within, wait_until, wait_within};
-pub use znodes::Znodes;
+pub use znodes::{Registration, Znodes};
 
 /// A session timeout that suffices for the first answer of a new server on a busy machine.
 const SLOW_MACHINE: Duration = Duration::from_secs(60);

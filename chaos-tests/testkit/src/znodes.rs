@@ -2,10 +2,14 @@
 
 use std::time::Duration;
 
-use tokio::runtime::{Builder, Runtime};
+use serde_json::json;
+use tokio::{
+    runtime::{Builder, Runtime},
+    time::timeout,
+};
 use zookeeper_client::{Acls, Client, CreateMode, Error};
 
-use crate::wait_until;
+use crate::{DEADLINE, wait_until};
 
 /// Number of znodes that one transaction creates.
 const PER_TRANSACTION: usize = 1_000;
@@ -130,6 +134,46 @@ impl Znodes {
                 .expect("ZooKeeper carries out the request");
         }
         self.runtime.block_on(writer.commit()).is_ok()
+    }
+}
+
+/// The znode that registers a daemon in the fleet `test`, without that daemon. It is deleted when this is dropped.
+pub struct Registration {
+    znodes: Znodes,
+    path: String,
+}
+
+impl Registration {
+    /// Registers a daemon of version 0.0.9 that reads this level of the language. Waits until the id is free.
+    pub fn create(servers: &str, id: &str, name: &str, level: u32) -> Self {
+        let record = json!({
+            "node": id,
+            "name": name,
+            "address": "",
+            "version": "0.0.9",
+            "weight": 1,
+            "boot_id": "",
+            "reads": level,
+        })
+        .to_string();
+        let path = format!("/live/{id}");
+        let znodes = Znodes::connect(servers);
+        wait_until("no daemon has the id", || znodes.read(&path).is_none());
+        let options = CreateMode::Ephemeral.with_acls(Acls::anyone_all());
+        znodes
+            .runtime
+            .block_on(znodes.client.create(&path, record.as_bytes(), &options))
+            .expect("ZooKeeper carries out the request");
+        Self { znodes, path }
+    }
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        let Znodes { client, runtime } = &self.znodes;
+        // This fails if the test has stopped the server.
+        let _ =
+            runtime.block_on(async { timeout(DEADLINE, client.delete(&self.path, None)).await });
     }
 }
 

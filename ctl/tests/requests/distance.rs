@@ -3,13 +3,15 @@
 use std::fs;
 
 use serde_json::json;
-use weir_coord::zookeeper::HISTORY_MAX;
 use weir_testkit::{Node, Options, Znodes, ZooKeeperServer, distant, wait_until};
 
 use super::{
     key_table::MAX_SINGLE_KEYS,
     support::{customers, document, lone_node, service, weir},
 };
+
+/// The number of versions that a fleet keeps.
+const HISTORY_MAX: usize = 100;
 
 #[test]
 fn the_most_keys_and_a_full_history_reach_a_distant_host_and_fit_a_backup() {
@@ -22,11 +24,13 @@ fn the_most_keys_and_a_full_history_reach_a_distant_host_and_fit_a_backup() {
         ("/requests", r#"{"version":0,"before":0}"#),
         ("/api-keys", ""),
     ]);
-    for version in 1..=HISTORY_MAX {
+    // One version more shows that the history is full.
+    let latest = HISTORY_MAX + 1;
+    for version in 1..=latest {
         let path = format!("/requests/v_{version:010}");
         znodes.create(&[(path.clone(), &*file), (path + "/origin", "{}")]);
     }
-    let state = json!({"version": HISTORY_MAX, "before": HISTORY_MAX - 1});
+    let state = json!({"version": latest, "before": latest - 1});
     znodes.write("/requests", state.to_string().as_bytes());
     znodes.create_single_keys(MAX_SINGLE_KEYS as u64);
 

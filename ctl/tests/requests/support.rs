@@ -9,9 +9,9 @@ use std::{
     time::Duration,
 };
 
-use serde_json::json;
-use weir_coord::zookeeper::{self, Event, Settings};
-use weir_testkit::{Gate, Node, Ran, ZooKeeperServer, http::Connection, program, wait_until};
+use weir_testkit::{
+    Gate, Node, Ran, Registration, ZooKeeperServer, http::Connection, program, wait_until,
+};
 
 pub(crate) const EDGE: &str = include_str!("../../../model/language/tests/fixtures/edge.toml");
 
@@ -59,17 +59,9 @@ pub(crate) fn lone_node(zookeeper: &ZooKeeperServer, path: &str) -> Node {
 }
 
 /// Registers the daemon `edge-old`, which reads this level of the language, until the result is dropped.
-pub(crate) fn old_daemon(zookeeper: &ZooKeeperServer, level: u32) -> impl Sized + use<> {
-    let old = json!({"node": "00000000-0000-0000-0000-000000000009", "name": "edge-old", "address": "",
-        "version": "0.0.9", "weight": 1, "boot_id": "", "reads": level});
-    let settings = Settings::new(&zookeeper.connect_string(), "test").unwrap();
-    let runtime = tokio::runtime::Runtime::new().unwrap();
-    let shell = runtime.block_on(async {
-        let (handle, mut events) = zookeeper::spawn(settings, serde_json::from_value(old).unwrap());
-        while !matches!(events.next().await.unwrap(), Event::Registered { .. }) {}
-        (handle, events)
-    });
-    (shell, runtime)
+pub(crate) fn old_daemon(zookeeper: &ZooKeeperServer, level: u32) -> Registration {
+    const ID: &str = "00000000-0000-0000-0000-000000000009";
+    Registration::create(&zookeeper.connect_string(), ID, "edge-old", level)
 }
 
 /// Returns the lines of an HTTP head; none at the end of the stream.
