@@ -19,6 +19,8 @@ use crate::{Process, free_port, http, program, read, wait_until};
 pub struct Node {
     process: Option<Process>,
     directory: TempDir,
+    /// The id in its node file.
+    pub id: Uuid,
     /// The port for metrics and the console.
     pub http: SocketAddr,
 }
@@ -46,7 +48,7 @@ impl Node {
         nodes
     }
 
-    /// Starts a node with these tables at the end of its node file.
+    /// Starts a node with these tables at the end of its node file. Keys before the first table belong to `[http]`.
     #[must_use]
     pub fn start(zookeeper: &str, name: &str, tables: &str) -> Self {
         let directory = TempDir::with_prefix("weir-node-").expect("a directory");
@@ -59,11 +61,12 @@ impl Node {
         let text = format!(
             "fleet = \"test\"\ninterfaces = []\nstate_dir = \"{here}/state\"\n\
              [node]\nid = \"{id}\"\nname = \"{name}\"\n[admin]\nsocket = \"{here}/node.sock\"\n\
-             [zookeeper]\nservers = \"{zookeeper}\"\n[http]\nlisten = \"{http}\"\n\
-             [grpc]\nlisten = \"{grpc}\"\nadvertise = \"{grpc}\"\n{tables}"
+             [zookeeper]\nservers = \"{zookeeper}\"\n\
+             [grpc]\nlisten = \"{grpc}\"\nadvertise = \"{grpc}\"\n[http]\nlisten = \"{http}\"\n{tables}"
         );
         let mut node = Self {
             directory,
+            id,
             http,
             process: None,
         };

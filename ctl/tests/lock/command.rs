@@ -143,6 +143,7 @@ fn exit_codes_tell_why_a_command_did_not_run() {
         code(&["lock", "a", "--keep", "--at-most", "1s", "--", "true"]),
         Some(2)
     );
+    fs::remove_file(fleet.file("one/node.sock")).expect("a socket");
     assert_eq!(
         code(&["lock", "a", "--drain", "--", "true"]),
         Some(69),

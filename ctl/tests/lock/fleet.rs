@@ -1,18 +1,13 @@
-//! Hosts that only keep locks, with a real ZooKeeper server.
+//! Nodes with names, and the commands that take locks on them.
 
 use std::{
     collections::BTreeMap,
     fs,
     io::{BufRead as _, BufReader},
-    net::{Ipv4Addr, SocketAddr, TcpListener},
-    os::unix::net::UnixListener,
+    net::SocketAddr,
+    os::unix::fs::symlink,
     path::PathBuf,
     process::{Child, Command, Output, Stdio},
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    thread::{self, JoinHandle},
 };
 
 use nix::{
@@ -21,86 +16,86 @@ use nix::{
 };
 use serde_json::Value;
 use tempfile::TempDir;
-use tokio::{
-    runtime::{self, Runtime},
-    sync::{mpsc, oneshot, watch},
-};
-use tokio_stream::wrappers::UnixListenerStream;
-use tonic::transport::Server;
-use weir_coord::zookeeper::Settings;
-use weir_node::{
-    config::id_of_machine,
-    rpc::DaemonRequest,
-    serve::{
-        http,
-        locks::{LockHost, LocksService},
-    },
-};
-use weir_testkit::{Options, ZooKeeperServer, make_path, wait_until};
-use weir_tls::Security;
+use weir_testkit::{Node, Options, Registration, Znodes, ZooKeeperServer, wait_until};
 
-/// The hosts `one` and `two` of a fleet, without their limits.
+/// The hosts of a fleet without limits and gates.
 pub(crate) struct Fleet {
-    daemons: BTreeMap<String, Daemon>,
+    nodes: BTreeMap<String, Node>,
+    /// The working directory of all commands. It has a link to the directory of each node, with the node's name.
     directory: TempDir,
-    /// The answer of all daemons to `/readyz`.
-    pub(crate) is_ready: Arc<AtomicBool>,
     pub(crate) zookeeper: ZooKeeperServer,
 }
 
-struct Daemon {
-    http: SocketAddr,
-    /// Ends the daemon when it is dropped.
-    stop: oneshot::Sender<()>,
-    thread: JoinHandle<()>,
-}
-
 impl Fleet {
+    /// Starts the hosts `one` and `two`, and waits until they are members.
     pub(crate) fn start() -> Self {
-        let zookeeper = ZooKeeperServer::start(Options::default()).expect("a server");
-        let made = runtime().block_on(make_path(&zookeeper.connect_string(), "/weir/test"));
-        made.expect("the root of the fleet");
-        let mut fleet = Self {
-            daemons: BTreeMap::new(),
-            directory: tempfile::tempdir().expect("a temporary directory"),
-            is_ready: Arc::new(AtomicBool::new(true)),
-            zookeeper,
-        };
-        fleet.boot("one");
-        fleet.boot("two");
+        let fleet = Self::registered(&["one", "two"], "");
+        fleet.nodes.values().for_each(Node::wait_until_ready);
         fleet
     }
 
-    /// Starts the daemon of a host.
-    pub(crate) fn boot(&mut self, name: &str) {
-        let host = LockHost {
-            zookeeper: Settings::new(&self.zookeeper.connect_string(), "test").expect("settings"),
-            node: id_of_machine(name),
-            name: name.to_owned(),
-            paths: vec!["/app/locks".to_owned()],
-            highest_fence: watch::Sender::default(),
+    /// Starts many hosts with the slowest ticks, since the reports of 25 unoptimised nodes would otherwise fill two
+    /// CPUs. They become members late, which matters only to kept locks.
+    pub(crate) fn start_many(names: &[String]) -> Self {
+        Self::registered(names, "[timing]\ntick = '10s'\nlease = '60s'\n")
+    }
+
+    /// Starts hosts with these tables in their node files, and waits until each is registered in ZooKeeper.
+    fn registered(names: &[impl AsRef<str>], tables: &str) -> Self {
+        let mut fleet = Self {
+            nodes: BTreeMap::new(),
+            directory: tempfile::tempdir().expect("a temporary directory"),
+            zookeeper: ZooKeeperServer::start(Options::default()).expect("a server"),
         };
-        fs::create_dir_all(self.file(name)).expect("a directory");
-        let local = UnixListener::bind(self.file(name).join("locks.sock")).expect("a socket");
-        let web = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
-        let (stop, stopped) = oneshot::channel();
-        let http = web.local_addr().expect("an address");
-        let served = serve(host, local, web, Arc::clone(&self.is_ready), stopped);
-        let thread = thread::spawn(|| runtime().block_on(served));
-        self.daemons
-            .insert(name.to_owned(), Daemon { http, stop, thread });
+        let token = fleet.file("token");
+        fs::write(&token, "FleetLock works without this token").expect("a file");
+        let settings = format!(
+            "token_file = '{}'\n[locks]\npaths = ['/app/locks']\nfleetlock = true\n{tables}",
+            token.display()
+        );
+        let servers = fleet.zookeeper.connect_string();
+        let znodes = Znodes::connect(&servers);
+        for name in names.iter().map(AsRef::as_ref) {
+            let node = Node::start(&servers, name, &settings);
+            symlink(node.path(""), fleet.file(name)).expect("a link");
+            wait_until("the node is registered", || {
+                znodes.read(&format!("/live/{}", node.id)).is_some()
+            });
+            fleet.nodes.insert(name.to_owned(), node);
+        }
+        fleet
     }
 
     /// Ends the daemon of a host.
     pub(crate) fn stop(&mut self, name: &str) {
-        let daemon = self.daemons.remove(name).expect("it runs");
-        drop(daemon.stop);
-        daemon.thread.join().expect("it ends");
-        fs::remove_file(self.file(name).join("locks.sock")).expect("a socket");
+        self.node(name).stop();
+    }
+
+    /// Starts the daemon of a stopped host, and waits until it is ready.
+    pub(crate) fn boot(&mut self, name: &str) {
+        let node = self.node(name);
+        node.restart();
+        node.wait_until_ready();
+    }
+
+    /// Starts the daemon of a stopped host while ZooKeeper has a registration from another boot. The daemon serves
+    /// locks, but is not ready until the result is dropped.
+    pub(crate) fn boot_unready(&mut self, name: &str) -> Registration {
+        let servers = self.zookeeper.connect_string();
+        let node = self.node(name);
+        let earlier = Registration::create(&servers, &node.id.to_string(), name, 0);
+        node.restart();
+        wait_until("the daemon runs", || node.page("/healthz").is_some());
+        assert_eq!(node.page("/readyz"), None);
+        earlier
+    }
+
+    fn node(&mut self, name: &str) -> &mut Node {
+        self.nodes.get_mut(name).expect("a host of the fleet")
     }
 
     pub(crate) fn http(&self, name: &str) -> SocketAddr {
-        self.daemons[name].http
+        self.nodes[name].http
     }
 
     pub(crate) fn file(&self, name: &str) -> PathBuf {
@@ -144,48 +139,6 @@ impl Fleet {
         assert_eq!(answer, "held\n");
         holder
     }
-}
-
-/// Serves `weir lock` and FleetLock, and answers whether the node is ready.
-async fn serve(
-    host: LockHost,
-    local: UnixListener,
-    web: TcpListener,
-    is_ready: Arc<AtomicBool>,
-    stopped: oneshot::Receiver<()>,
-) {
-    local.set_nonblocking(true).expect("a socket");
-    web.set_nonblocking(true).expect("a socket");
-    let local = tokio::net::UnixListener::from_std(local).expect("a socket");
-    let web = tokio::net::TcpListener::from_std(web).expect("a socket");
-    let (sender, mut requests) = mpsc::channel(1);
-    let service = LocksService::new(host, sender.clone());
-    let server = Server::builder().add_service(service.clone().server());
-    tokio::spawn(server.serve_with_incoming(UnixListenerStream::new(local)));
-    let access = http::AccessSettings {
-        token: Some(http::Secret::new("FleetLock works without it")),
-        ..http::AccessSettings::default()
-    };
-    tokio::spawn(http::serve(
-        web,
-        access,
-        sender,
-        Security::Plain,
-        Some(service),
-        http::Stores::default(),
-    ));
-    tokio::spawn(async move {
-        while let Some(DaemonRequest::Ready(reply_to)) = requests.recv().await {
-            let is_ready = is_ready.load(Ordering::Relaxed);
-            let _ = reply_to.send(is_ready.then_some(()).ok_or("not yet"));
-        }
-    });
-    let _ = stopped.await;
-}
-
-fn runtime() -> Runtime {
-    let built = runtime::Builder::new_current_thread().enable_all().build();
-    built.expect("a runtime")
 }
 
 /// A process that prints one line, and holds a lock until its standard input ends.

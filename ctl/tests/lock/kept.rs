@@ -3,7 +3,6 @@
 use std::{
     io::{Read as _, Write as _},
     net::TcpStream,
-    sync::atomic::Ordering,
     thread,
     time::Duration,
 };
@@ -41,15 +40,14 @@ fn a_host_keeps_its_lock_until_it_is_ready_again() {
         text(&unnamed.stderr)
     );
 
-    fleet.is_ready.store(false, Ordering::Relaxed);
-    fleet.boot("one");
+    let earlier_registration = fleet.boot_unready("one");
     let mut unit = fleet
         .weir("one", &AFTER_BOOT)
         .spawn()
         .expect("the command runs");
     thread::sleep(Duration::from_secs(1));
     assert_eq!(fleet.code("two", &REBOOT), Some(75));
-    fleet.is_ready.store(true, Ordering::Relaxed);
+    drop(earlier_registration);
     assert_eq!(unit.wait().expect("it ends").code(), Some(0));
 
     assert_eq!(fleet.code("two", &REBOOT), Some(0));

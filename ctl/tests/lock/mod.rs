@@ -1,4 +1,4 @@
-//! `weir lock` with the daemon's services and real ZooKeeper servers.
+//! `weir lock` with real nodes and ZooKeeper servers.
 
 mod command;
 mod fences;

@@ -39,9 +39,8 @@ fn a_job_runs_until_it_has_succeeded_once() {
 fn fifty_hosts_with_different_clocks_run_an_hourly_job_once_an_hour() {
     const HOSTS: u64 = 50;
     const HOUR: u64 = 3_600;
-    let mut fleet = Fleet::start();
     let hosts: Vec<String> = (0..HOSTS).map(|host| format!("host{host}")).collect();
-    hosts.iter().for_each(|host| fleet.boot(host));
+    let fleet = Fleet::start_many(&hosts);
     let ran = fleet.file("ran");
     let mut keys = BTreeSet::new();
     // In each round of half an hour, all hosts whose hour begins in it start together.
