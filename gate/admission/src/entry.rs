@@ -37,7 +37,8 @@ impl Entry {
         Self {
             name: auth.name.clone(),
             places: auth.places.iter().map(Place::new).collect(),
-            verifier: jwt.map(|jwt| Verifier::new(admission, jwt, names.clone())),
+            verifier: jwt
+                .map(|jwt| Verifier::new(&|source| admission.issuer(source), jwt, names.clone())),
             tokens_without_plan: expects_plan.then(|| admission.tokens_without_plan(&auth.name)),
         }
     }

@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 mod action;
+mod action_rules;
 mod api_keys;
 mod authentication;
 mod bans;
@@ -12,6 +13,7 @@ mod billing;
 mod block;
 mod body;
 mod body_source;
+mod call_figures;
 mod companions;
 mod cost;
 mod crowd;
@@ -43,6 +45,7 @@ mod step;
 mod subject;
 pub mod system_tls;
 pub mod tail;
+mod tickets;
 pub mod usage;
 pub mod warning;
 

@@ -271,3 +271,12 @@ const fn numbers(allowance: Allowance) -> Limit {
         Allowance::Concurrent { slots } => Limit::Slots { slots },
     }
 }
+
+/// Returns limits in the order that a [`Step`](crate::step::Step) needs.
+pub(crate) fn enforced_first<'a>(
+    rules: impl Iterator<Item = &'a Arc<Rule>>,
+) -> impl Iterator<Item = &'a Arc<Rule>> + Clone {
+    let mut rules = Vec::from_iter(rules);
+    rules.sort_by_key(|rule| rule.limit.is_shadow);
+    rules.into_iter()
+}

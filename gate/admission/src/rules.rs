@@ -12,7 +12,7 @@ use weir_gate_experiments::{Condition, Enrolment, Entrance, Moment, Overlay};
 use weir_model::requests::{Per, RequestFacts as _, Route, Terms};
 
 use crate::{
-    action::ActionRules,
+    action_rules::ActionRules,
     authentication::Access,
     bans::Ban,
     billing::Billing,
@@ -23,7 +23,7 @@ use crate::{
     entry::Entry,
     identity::{Identity, plan},
     jwt::PolicyNames,
-    limit::{RouteRule, Rule},
+    limit::{RouteRule, Rule, enforced_first},
     overrides::CustomerOverrides,
     pass::{Held, Pass},
     refusal::Refusal,
@@ -524,13 +524,4 @@ impl RouteRules {
     fn reads_answer(&self, enrolment: &Enrolment) -> bool {
         self.metered.iter().any(|&one| enrolment.meets(one))
     }
-}
-
-/// Returns limits in the order that a [`Step`] needs.
-pub(crate) fn enforced_first<'a>(
-    rules: impl Iterator<Item = &'a Arc<Rule>>,
-) -> impl Iterator<Item = &'a Arc<Rule>> + Clone {
-    let mut rules = Vec::from_iter(rules);
-    rules.sort_by_key(|rule| rule.limit.is_shadow);
-    rules.into_iter()
 }

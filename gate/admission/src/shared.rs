@@ -11,9 +11,9 @@ use weir_model::exposition::Exposition;
 use weir_traffic::heavy_keys::HeavyKeys;
 
 use crate::{
-    action::{self, ActionFigures, CallCounters, Tickets},
     api_keys::ApiKeys,
     bans::Bans,
+    call_figures::{self, ActionFigures, CallCounters},
     crowd::Crowd,
     figures::{self, Counters, LimitFigures},
     in_use::InUse,
@@ -21,6 +21,7 @@ use crate::{
     offenders::{Offender, Offenders},
     overrides::Overrides,
     tail::Tail,
+    tickets::Tickets,
     usage::Usage,
 };
 
@@ -104,7 +105,7 @@ impl Admission {
         let waiting = MAX_WAITING - self.0.waiting_room.available_permits();
         figures::write_metrics(page, &self.figures(), waiting);
         figures::write_tokens_without_plan(page, &self.0.tokens_without_plan.all());
-        action::write_metrics(page, &self.action_figures(), self.0.tickets.count());
+        call_figures::write_metrics(page, &self.action_figures(), self.0.tickets.count());
         Usage::write_metrics(self.usage(), page);
     }
 

@@ -6,7 +6,7 @@ use tokio::time::{sleep, timeout};
 use tracing::warn;
 use weir_gate_core::{Charge, Limit, Outcome, Verdict};
 
-use crate::{PerLimit, handle::Counting, minimum::Holder, peers::hub::Waiting};
+use crate::{PerLimit, handle::Counting, holder::Holder, peers::hub::Waiting};
 
 /// The pause before the cost of an answer is sent to the owner of a strict limit again.
 const SETTLE_PAUSE: Duration = Duration::from_millis(250);

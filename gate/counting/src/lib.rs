@@ -7,6 +7,7 @@ mod disk;
 mod full_log;
 mod gap_log;
 mod handle;
+mod holder;
 mod lease;
 mod membership;
 mod metrics;

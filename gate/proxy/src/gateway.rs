@@ -23,14 +23,14 @@ use weir_traffic::latency::Latency;
 
 use crate::{
     body::budget::Budget,
-    client::unlisted_proxy::UnlistedProxies,
-    exchange::explain::{DescribedRequest, Explanation},
+    figures::GateFigures,
     policy::{Document, HostParts, Policy},
-    report::{figures::GateFigures, metrics, snapshot::Snapshot},
+    report::{metrics, snapshot::Snapshot},
     secrets::Secrets,
     settings::Bounds,
     throttle::Throttles,
     trusted_headers::TrustedHeaders,
+    unlisted_proxy::UnlistedProxies,
     upstream::{checks, names::Names, service::Service, unix::AllowedSockets},
 };
 
@@ -240,11 +240,6 @@ impl Gateway {
     /// Returns the directory for `{secret:NAME}`.
     pub fn secrets_directory(&self) -> Option<&Path> {
         self.0.secrets.directory()
-    }
-
-    /// Returns the path that a request would take; `None` without a policy.
-    pub async fn explain(&self, trial: DescribedRequest) -> Option<Explanation> {
-        Some(Explanation::new(&*self.policy()?, &self.0.throttles, trial).await)
     }
 
     /// Charges all limits of an action, or none.

@@ -5,12 +5,17 @@
 //! services. Both sides receive and send through `body`. [`Gateway`] has the policy that all workers
 //! share.
 
+mod address;
 mod body;
 mod cause;
 mod client;
 mod exchange;
+mod figures;
 mod gateway;
 mod grpc;
+mod headers;
+mod health_rounds;
+mod hints;
 pub mod policy;
 mod report;
 pub mod secrets;
@@ -19,19 +24,21 @@ mod settings;
 mod simple;
 mod socket;
 mod task;
+mod templates;
 pub mod throttle;
 mod trusted_headers;
+mod unlisted_proxy;
 mod upstream;
 mod watch;
 mod worker;
 
-pub use self::client::proxy_protocol;
-pub use self::exchange::explain::{DescribedRequest, Explanation};
-pub use self::exchange::treatment::{ChangedNames, FixedHead, Treatment};
-pub use self::trusted_headers::TrustedHeaders;
 pub use self::{
+    client::proxy_protocol,
+    exchange::explain::{DescribedRequest, Explanation},
+    exchange::treatment::{ChangedNames, FixedHead, Treatment},
     gateway::Gateway,
     report::snapshot::{EndpointSnapshot, RouteSnapshot, ServiceSnapshot, Snapshot},
     server::serve,
     settings::{Bounds, Listeners, Settings, StartError},
+    trusted_headers::TrustedHeaders,
 };

@@ -10,9 +10,9 @@ use weir_model::requests::{Auth, Requests};
 use weir_routing::Table;
 
 use crate::{
-    exchange::templates::RouteHeaders,
-    report::figures::RouteFigures,
+    figures::RouteFigures,
     secrets::Secrets,
+    templates::RouteHeaders,
     throttle::{Slots, Throttle, Throttles},
     trusted_headers::{TrustedHeaders, UnlistedHeaders},
     upstream::service::Service,

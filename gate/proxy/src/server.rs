@@ -25,10 +25,10 @@ use weir_tls::Sites;
 use crate::{
     client::connection,
     gateway::Gateway,
+    health_rounds,
     report::access_log::AccessLog,
     settings::{Listeners, Settings, StartError},
     socket,
-    upstream::checks,
     watch::SWEEP_INTERVAL,
     worker::{Shared, Worker},
 };
@@ -221,7 +221,10 @@ async fn work(index: usize, shared: Shared, mut inbox: mpsc::Receiver<Accepted>)
     } = &worker.shared;
     spawn_local(socket::pump());
     if index == 0 {
-        spawn_local(checks::run(gateway.clone(), settings.bounds.check_interval));
+        spawn_local(health_rounds::run(
+            gateway.clone(),
+            settings.bounds.check_interval,
+        ));
     }
     let swept = worker.clone();
     spawn_local(async move {

@@ -8,13 +8,8 @@ use weir_model::exposition::Exposition;
 use weir_serving::listen::{Closing, Listener};
 
 use crate::{
-    files::{directory::Directory, watch},
-    grpc,
-    load_error::LoadError,
-    metrics::prometheus,
-    options::Options,
-    service::Service,
-    settings::Grpc,
+    files::directory::Directory, grpc, load_error::LoadError, metrics::prometheus,
+    options::Options, reloading, service::Service, settings::Grpc,
 };
 
 /// A handle to the service.
@@ -25,7 +20,7 @@ impl Embedded {
     /// Begins to follow the files, and returns when they were read once.
     pub async fn start(files: PathBuf, options: Options, counting: Counting) -> Self {
         let service = Arc::new(Service::new(options, counting));
-        watch::follow(directory(files), None, &service);
+        reloading::follow(directory(files), None, &service);
         // The service owns the sender.
         let _ = service
             .watch_health()

@@ -6,11 +6,12 @@ use tracing::Level;
 use weir_tls::{NamedClientFiles, NamedClients};
 
 use crate::{
+    address::{ANY_HOST, Address},
     counting_variables, forms,
     logs::Logs,
     metrics,
     options::{self, Options},
-    settings::{ANY_HOST, Address, Grpc, Settings},
+    settings::{Grpc, Settings},
     source_variables,
     unused_variables::{warnings, without_effect},
     variables::{Result, VariableError, Variables},

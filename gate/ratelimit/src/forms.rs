@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use crate::settings::{Address, XdsAddress};
+use crate::address::{Address, XdsAddress};
 
 /// Parses an integer. `0x` is hexadecimal, `0b` binary, and `0o` or a leading zero octal.
 pub(crate) fn integer(text: &str) -> Option<i64> {

@@ -4,6 +4,7 @@
 //! ports, limits and metrics of [`Settings`], which [`from_environment`] reads.
 #![forbid(unsafe_code)]
 
+mod address;
 mod arms;
 mod counting_variables;
 mod embedded;
@@ -18,6 +19,7 @@ pub mod logs;
 mod metadata;
 mod metrics;
 mod options;
+mod reloading;
 mod reminder;
 mod server;
 mod service;
@@ -28,6 +30,7 @@ mod variables;
 pub mod wire;
 mod xds;
 
+pub use address::{Address, XdsAddress};
 pub use embedded::Embedded;
 pub use environment::LISTEN_WITHOUT_PEERS;
 pub use environment::{Environment, GateEnvironment, from_environment, gate_from_environment};
@@ -36,6 +39,6 @@ pub use metrics::settings::{Prometheus, Sink, Statsd};
 pub use options::{HeaderNames, Options};
 pub use server::{ServeError, run};
 pub use service::Service;
-pub use settings::{Address, Backoff, Grpc, Settings, Source, Xds, XdsAddress};
+pub use settings::{Backoff, Grpc, Settings, Source, Xds};
 pub use variables::VariableError;
 pub use wire::Limits;

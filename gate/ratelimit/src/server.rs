@@ -14,11 +14,13 @@ use weir_counting::{Counting, StartError};
 use weir_serving::listen::{Closing, Listener};
 
 use crate::{
-    files, grpc,
+    address::Address,
+    grpc,
     http::{self, Pages},
     metrics::{settings::Sink, statsd},
+    reloading,
     service::Service,
-    settings::{Address, Settings, Source},
+    settings::{Settings, Source},
     xds,
 };
 
@@ -89,14 +91,15 @@ async fn serve(settings: Settings, stop: impl Future<Output = ()>) -> Result<(),
     let service = Arc::new(Service::new(settings.options.clone(), counting.clone()));
     let mut source = JoinSet::new();
     match settings.source.clone() {
-        Source::Files { directory, link } => files::watch::follow(directory, link, &service),
+        Source::Files { directory, link } => reloading::follow(directory, link, &service),
         Source::Xds(xds) => drop(source.spawn(xds::follow(*xds, service.clone()))),
     }
     let (served, has_served) = oneshot::channel::<()>();
     let mut sink = JoinSet::new();
     if let Some(Sink::Statsd(statsd)) = settings.sink.clone() {
         let stop = async { drop(has_served.await) };
-        sink.spawn(statsd::run(statsd, service.clone(), stop));
+        let service = service.clone();
+        sink.spawn(statsd::run(statsd, move || service.snapshot(), stop));
     }
     let result = serve_ports(&settings, &service, stop).await;
     drop(served);

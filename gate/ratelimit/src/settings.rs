@@ -1,14 +1,16 @@
 //! The settings of a server, wherever they come from.
 
-use std::{collections::BTreeMap, fmt, path::PathBuf, time::Duration};
+use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use tonic::metadata::MetadataMap;
 use weir_tls::{NamedClients, NamedServers};
 
-use crate::{files::directory::Directory, metrics::settings::Sink, options::Options};
-
-/// The host of a port that is open on all addresses.
-pub(crate) const ANY_HOST: &str = "0.0.0.0";
+use crate::{
+    address::{Address, XdsAddress},
+    files::directory::Directory,
+    metrics::settings::Sink,
+    options::Options,
+};
 
 /// All settings of a server.
 #[derive(Clone)]
@@ -31,26 +33,6 @@ pub struct Settings {
     pub sink: Option<Sink>,
     /// The time from failing health checks to closing the ports, in which Envoy finds other servers.
     pub stop_delay: Duration,
-}
-
-/// A host name or IP address, and a port.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Address {
-    /// The host, without brackets.
-    pub host: String,
-    /// The port.
-    pub port: u16,
-}
-
-impl fmt::Display for Address {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { host, port } = self;
-        if host.contains(':') {
-            write!(f, "[{host}]:{port}")
-        } else {
-            write!(f, "{host}:{port}")
-        }
-    }
 }
 
 /// The port for Envoy.
@@ -103,24 +85,6 @@ pub struct Xds {
     pub connect_retry: Duration,
     /// The pauses after streams that ended.
     pub backoff: Backoff,
-}
-
-/// The address of an xDS server.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum XdsAddress {
-    /// A host and a port.
-    Tcp(Address),
-    /// A Unix socket. An abstract name begins with a zero byte.
-    Unix(PathBuf),
-}
-
-impl fmt::Display for XdsAddress {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Tcp(address) => address.fmt(f),
-            Self::Unix(path) => write!(f, "unix:{}", path.to_string_lossy().replace('\0', "@")),
-        }
-    }
 }
 
 /// Pauses that double with each failure.

@@ -11,9 +11,10 @@ use tonic::metadata::MetadataMap;
 use weir_tls::{NamedServerFiles, NamedServers};
 
 use crate::{
+    address::XdsAddress,
     files::Directory,
     forms,
-    settings::{Backoff, Source, Xds, XdsAddress},
+    settings::{Backoff, Source, Xds},
     variables::{Result, VariableError, Variables},
 };
 

@@ -10,7 +10,7 @@ use std::{
 use thiserror::Error;
 use weir_model::time::go_duration;
 
-use crate::{forms, settings::Address};
+use crate::{address::Address, forms};
 
 /// A variable that cannot be used. The message names it.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]

@@ -16,6 +16,12 @@ pub mod ratelimit {
     tonic::include_proto!("envoy.service.ratelimit.v3");
 }
 
+/// The reflection service of gRPC.
+#[allow(missing_docs, clippy::all, reason = "generated")]
+pub mod reflection {
+    tonic::include_proto!("grpc.reflection.v1");
+}
+
 /// Envoy's aggregated discovery service.
 #[allow(missing_docs, clippy::all, reason = "generated")]
 pub mod discovery {

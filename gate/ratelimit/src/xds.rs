@@ -15,10 +15,11 @@ use tracing::{info, warn};
 use weir_serving::listen::Stream;
 
 use crate::{
+    address::XdsAddress,
     load_error::LoadError,
     reminder::{self, Reminder},
     service::Service,
-    settings::{Backoff, Xds, XdsAddress},
+    settings::{Backoff, Xds},
     wire::{
         self, Limits,
         discovery::{

@@ -7,17 +7,12 @@ use prost_types::{FileDescriptorProto, field_descriptor_proto::Type};
 use tokio::time::timeout;
 use tonic::{Code, Request, Status, Streaming, client::Grpc};
 use tonic_prost::ProstCodec;
-
-use self::wire::{
+use weir_ratelimit::wire::reflection::{
     ServerReflectionRequest, ServerReflectionResponse, server_reflection_request::MessageRequest,
     server_reflection_response::MessageResponse,
 };
-use super::support::{DEADLINE, Server, limits};
 
-#[allow(unreachable_pub, clippy::all, reason = "generated")]
-mod wire {
-    tonic::include_proto!("grpc.reflection.v1");
-}
+use super::support::{DEADLINE, Server, limits};
 
 const SERVICE: &str = "envoy.service.ratelimit.v3.RateLimitService";
 

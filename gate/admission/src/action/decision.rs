@@ -7,12 +7,12 @@ use serde::{Serialize, Serializer, ser::SerializeStruct as _};
 use weir_counting::{Outcome, PerLimit};
 use weir_model::requests::Allowance;
 
-use super::tickets::Ticket;
 use crate::{
     limit::Rule,
     reason::Reason,
     standing::{Standing, standard_headers},
     step::refusal_of,
+    tickets::Ticket,
 };
 
 /// The wait after a refusal that has no known end.

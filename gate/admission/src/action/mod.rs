@@ -7,19 +7,13 @@ mod call;
 mod decision;
 mod error;
 mod fields;
-mod figures;
 mod preview;
 mod rules;
-mod tickets;
+mod settlement;
 
 pub use self::{
     decision::CallDecision,
     error::{CallError, Quoted},
     fields::Field,
     preview::CallPreview,
-};
-pub(crate) use self::{
-    figures::{ActionFigures, CallCounters, write_metrics},
-    rules::ActionRules,
-    tickets::Tickets,
 };

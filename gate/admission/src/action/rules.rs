@@ -1,34 +1,27 @@
-//! The limits of one action, and the path of a call through them.
+//! The path of a call through the limits of its action.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use weir_counting::{Charge, PerLimit};
-use weir_model::{requests::Action, usage::Sums};
+use weir_model::usage::Sums;
 
 use super::{
     call::Call,
     decision::{CallDecision, Finding},
     error::CallError,
     fields::Field,
-    figures::CallCounters,
+    settlement::token_limits,
 };
 use crate::{
+    action_rules::ActionRules,
     item::{DISPLACED_RETRY_AFTER, Item},
-    limit::Rule,
     overrides::CustomerOverrides,
-    rules::{Rules, enforced_first},
+    rules::Rules,
     shared::Admission,
     step::Step,
     tail::Refused,
     usage::Account,
 };
-
-/// The rules of one action.
-pub(crate) struct ActionRules {
-    pub(super) declared: Action,
-    pub(super) limits: Vec<Arc<Rule>>,
-    counters: Arc<CallCounters>,
-}
 
 impl Rules {
     /// Charges all limits of an action, or none.
@@ -39,7 +32,9 @@ impl Rules {
     ) -> Result<CallDecision, CallError> {
         let action = self.action(action)?;
         let result = action.take(self, fields).await;
-        action.counters.count(&result);
+        action
+            .counters
+            .count(result.as_ref().ok().map(CallDecision::is_allowed));
         result
     }
 
@@ -65,15 +60,6 @@ impl Rules {
 }
 
 impl ActionRules {
-    pub(crate) fn new(admission: &Admission, action: &Action, limits: &[Arc<Rule>]) -> Self {
-        let own = action.limits.iter().map(|&index| &limits[index]);
-        Self {
-            declared: action.clone(),
-            limits: enforced_first(own).cloned().collect(),
-            counters: admission.call_counters(&action.name),
-        }
-    }
-
     async fn take(&self, rules: &Rules, fields: &[Field<'_>]) -> Result<CallDecision, CallError> {
         let admission = &rules.admission;
         let mut overrides = CustomerOverrides::default();
@@ -138,7 +124,7 @@ impl ActionRules {
                 .map(|(usage, account)| usage.defer(account, call.usage(&self.limits)));
             decision.ticket = Some(admission.tickets().issue(
                 blank,
-                &step.items,
+                token_limits(&step.items, &step.counted),
                 step.counted,
                 usage,
             ));

@@ -10,7 +10,7 @@ use super::{
     issuer::Issuer,
     token::{Token, TokenError},
 };
-use crate::{identity::Identity, shared::Admission};
+use crate::identity::Identity;
 
 /// The rules of an entry, with the keys of its issuers.
 pub(crate) struct Verifier {
@@ -43,7 +43,11 @@ enum Tenant {
 }
 
 impl Verifier {
-    pub(crate) fn new(admission: &Admission, rules: &Jwt, names: Arc<PolicyNames>) -> Self {
+    pub(crate) fn new(
+        keys_of: &impl Fn(KeySource) -> Arc<Issuer>,
+        rules: &Jwt,
+        names: Arc<PolicyNames>,
+    ) -> Self {
         let issuers = rules.issuers.iter().flat_map(|issuer| {
             let tenants = match rules
                 .tenants
@@ -56,7 +60,7 @@ impl Verifier {
             };
             tenants
                 .into_iter()
-                .map(|tenant| Accepted::new(admission, rules, issuer, tenant))
+                .map(|tenant| Accepted::new(keys_of, rules, issuer, tenant))
         });
         Self {
             rules: rules.clone(),
@@ -117,13 +121,18 @@ impl Verifier {
 
 impl Accepted {
     /// Starts to fetch the keys. Their source depends only on the file, never on a token.
-    fn new(admission: &Admission, rules: &Jwt, issuer: &str, tenant: Tenant) -> Self {
+    fn new(
+        keys_of: &impl Fn(KeySource) -> Arc<Issuer>,
+        rules: &Jwt,
+        issuer: &str,
+        tenant: Tenant,
+    ) -> Self {
         let [name, url] =
             [issuer, Jwt::discovery_url(&rules.issuers, issuer)].map(|text| match &tenant {
                 Tenant::Only(id) => text.replace(Tenants::PLACEHOLDER, id),
                 Tenant::Ignored | Tenant::Any => text.to_owned(),
             });
-        let keys = admission.issuer(KeySource::of(rules, url));
+        let keys = keys_of(KeySource::of(rules, url));
         Self { name, tenant, keys }
     }
 }

@@ -12,7 +12,7 @@ use std::{
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::budget::{Budget, Holding};
-use crate::client::heads::Heads;
+use crate::body::heads::Heads;
 
 /// The bytes after which a connection yields, so that the inboxes can take their frames out of h2.
 const MAX_TURN_BYTES: usize = 32 << 10;

@@ -5,6 +5,7 @@
 
 pub(crate) mod allowance;
 pub(crate) mod budget;
+pub(crate) mod heads;
 mod inbox;
 pub(crate) mod intake;
 pub(crate) mod ration;

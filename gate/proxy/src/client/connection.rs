@@ -7,14 +7,16 @@ use tokio::net::TcpStream;
 use tracing::warn;
 
 use super::{
-    address::{self, Peer},
     http1, http2,
     proxy_protocol::{self, Header},
     stream::{ClientStream, Transport},
 };
-use crate::settings::Settings;
 use crate::watch::{Phase, Watch};
 use crate::worker::Worker;
+use crate::{
+    address::{self, Peer},
+    settings::Settings,
+};
 
 /// The first line of HTTP/2.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n";

@@ -10,12 +10,11 @@ use super::{
     answer::Content,
     decision::{self, Admitted, Forwarder, rewrite},
     head::{INVALID_HOST, is_host_of},
-    headers::X_FORWARDED_HOST,
     refusal::ErrorResponse,
     respond,
     state::Exchange,
 };
-use crate::policy::Policy;
+use crate::{headers::X_FORWARDED_HOST, policy::Policy};
 
 pub(super) const PATH: &str = "/weir/authorize";
 const OTHER_SPELLING: &str = "a header is another spelling of one that the gate sets or checks";
@@ -77,7 +76,7 @@ pub(super) async fn decide(
                 return unless_permission(respond::response(fixed, &own_method, &head.uri));
             }
             let mut headers = HeaderMap::new();
-            policy.headers[index].set_in_request(exchange, &head.uri, &mut headers)?;
+            exchange.set_route_headers(&policy.headers[index], &head.uri, &mut headers)?;
             for (name, parts) in &route.request_headers.set {
                 if may_be_secret(name, parts) {
                     headers.remove(name);

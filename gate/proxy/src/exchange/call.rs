@@ -12,10 +12,8 @@ use http_body_util::BodyExt as _;
 use weir_admission::Reason;
 
 use super::{
-    answer::Content, forward::Protocol, headers, hints::Hints, refusal::ErrorResponse,
-    timeouts::Timeouts, upgrade,
+    answer::Content, forward::Protocol, refusal::ErrorResponse, timeouts::Timeouts, upgrade,
 };
-use crate::throttle::{NoSlot, Slot};
 use crate::{
     body::Inbound,
     grpc,
@@ -25,6 +23,11 @@ use crate::{
         service::{AttemptResult, Service, Target},
         upload::Upload,
     },
+};
+use crate::{
+    headers,
+    hints::Hints,
+    throttle::{NoSlot, Slot},
 };
 
 /// The answers that do not simply go to the client.

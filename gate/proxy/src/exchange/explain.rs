@@ -14,12 +14,13 @@ use super::{
     decision::plan::{Plan, plan},
     refusal::ErrorResponse,
     slot,
-    templates::MissingSecret,
     treatment::Treatment,
 };
 use crate::{
+    gateway::Gateway,
     policy::Policy,
     report::snapshot::{EndpointSnapshot, ServiceSnapshot},
+    templates::MissingSecret,
     throttle::{self, Throttles},
     upstream::upload::UploadError,
 };
@@ -81,6 +82,13 @@ pub struct Explanation {
     /// The cause in words, where the reason does not tell it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub detail: Option<String>,
+}
+
+impl Gateway {
+    /// Returns the path that a request would take; `None` without a policy.
+    pub async fn explain(&self, trial: DescribedRequest) -> Option<Explanation> {
+        Some(Explanation::new(&*self.policy()?, self.throttles(), trial).await)
+    }
 }
 
 impl Explanation {

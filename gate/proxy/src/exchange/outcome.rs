@@ -6,7 +6,7 @@ use http::HeaderMap;
 use weir_admission::Reason;
 use weir_experiment::Outcome;
 
-use crate::{grpc, report::figures::Disposition};
+use crate::{figures::Disposition, grpc};
 
 /// Returns the outcome at the head of an answer. A client that has left before it counts as a reset.
 pub(super) fn of(

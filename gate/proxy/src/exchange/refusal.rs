@@ -8,7 +8,10 @@ use weir_admission::{Reason, RefusalContent};
 use weir_fields::text::{Append as _, append_json};
 use weir_model::requests::ErrorPage;
 
-use crate::{grpc, report::figures::Disposition, throttle::NoSlot, upstream::upload::UploadError};
+use crate::{
+    figures::Disposition, grpc, templates::MissingSecret, throttle::NoSlot,
+    upstream::upload::UploadError,
+};
 
 /// An answer that the gate gives in place of a service.
 #[derive(Debug)]
@@ -199,5 +202,12 @@ impl From<UploadError> for ErrorResponse {
             is_after_request: true,
             ..refusal
         }
+    }
+}
+
+impl From<MissingSecret> for ErrorResponse {
+    fn from(_: MissingSecret) -> Self {
+        Self::unavailable(Reason::NoSecret, 1)
+            .because("the gate lacks a secret of this route; see its log")
     }
 }

@@ -16,12 +16,11 @@ use super::{
     authorize,
     decision::decide,
     head,
-    headers::X_FORWARDED_FOR,
     outcome::has_grpc_error,
     respond,
     state::{Client, Exchange},
 };
-use crate::{body::Inbound, report::figures::Disposition, watch::Watch};
+use crate::{body::Inbound, figures::Disposition, headers::X_FORWARDED_FOR, watch::Watch};
 
 /// The most that is read of a refused body, to keep its connection. With more, it is closed.
 const MAX_DISCARDED_BYTES: u64 = 64 << 10;

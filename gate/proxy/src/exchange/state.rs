@@ -24,21 +24,15 @@ use weir_gate_experiments::Enrolment;
 use weir_model::{names::clipped, requests::Route, usage::Sums};
 use weir_routing::host_name;
 
-use super::{
-    cors,
-    decision::plan::MAX_OVERRIDING_METHODS,
-    headers::{self, X_REQUEST_ID},
-    outcome,
-    refusal::ErrorResponse,
-};
+use super::{cors, decision::plan::MAX_OVERRIDING_METHODS, outcome, refusal::ErrorResponse};
 use crate::{
+    address::{self, Peer},
     cause::Cause,
-    client::address::{self, Peer},
+    figures::{Disposition, RouteFigures},
+    headers::{self, X_REQUEST_ID},
     policy::Policy,
-    report::{
-        figures::{Disposition, RouteFigures},
-        line::Line,
-    },
+    report::line::Line,
+    templates::{MissingSecret, RouteHeaders},
     throttle::Slot,
     upstream::upload::UploadReport,
     watch::{Phase, Watch},
@@ -431,6 +425,26 @@ impl Exchange {
         if let Some(upload) = &self.upload {
             self.pass.set_request_bytes(upload.bytes());
         }
+    }
+
+    /// Sets a route's headers for the service. If a secret is missing, the request is refunded.
+    #[inline]
+    pub(super) fn set_route_headers(
+        &mut self,
+        route: &RouteHeaders,
+        uri: &Uri,
+        headers: &mut HeaderMap,
+    ) -> Result<(), MissingSecret> {
+        let sent_path = || self.sent_target(uri).path();
+        route
+            .set_in_request(
+                &self.pass,
+                &self.enrolment,
+                self.address,
+                sent_path,
+                headers,
+            )
+            .inspect_err(|_| self.pass.refund())
     }
 
     fn figures(&self) -> &RouteFigures {

@@ -10,7 +10,7 @@ use http::{
 };
 use weir_model::requests::Route;
 
-use super::head::{has_token, tokens};
+use crate::headers::{has_token, tokens};
 
 const WEBSOCKET: &str = "websocket";
 /// Maximum number of protocols in a request. Further ones are ignored.

@@ -16,8 +16,8 @@ use tokio::sync::oneshot;
 use tracing::{error, info};
 use weir_system::log_file::LogFile;
 
-use super::{figures::GateFigures, line::Line};
-use crate::settings::StartError;
+use super::line::Line;
+use crate::{figures::GateFigures, settings::StartError};
 
 /// The size from which a worker passes its lines on before its next sweep.
 const BATCH_BYTES: usize = 64 << 10;

@@ -3,11 +3,8 @@
 use weir_admission::{Reason, Shortfall};
 use weir_model::exposition::{Exposition, Kind};
 
-use super::{
-    figures::DURATION_BOUNDS,
-    snapshot::{RouteSnapshot, ServiceSnapshot, Snapshot},
-};
-use crate::body::budget::Budget;
+use super::snapshot::{RouteSnapshot, ServiceSnapshot, Snapshot};
+use crate::{body::budget::Budget, figures::DURATION_BOUNDS};
 
 /// Maximum number of routes whose series exist before their first request, which `rate` would otherwise miss.
 /// Each has about 60, and there may be thousands of routes. A series of a further route begins with a request.

@@ -1,7 +1,6 @@
-//! Reports about requests: figures, metrics and the access log.
+//! Reports about requests: snapshots, metrics and the access log.
 
 pub(crate) mod access_log;
-pub(crate) mod figures;
 pub(crate) mod line;
 pub(crate) mod metrics;
 pub(crate) mod snapshot;

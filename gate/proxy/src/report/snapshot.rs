@@ -7,8 +7,8 @@ use weir_admission::Shortfall;
 use weir_gate_core::balancing::{Candidate as _, Standing};
 use weir_model::requests::Route;
 
-use super::figures::{GateFigures, RouteFigures};
 use crate::{
+    figures::{GateFigures, RouteFigures},
     policy::Policy,
     throttle::{self, Throttles},
     upstream::service::{AttemptResult, Service, clock},

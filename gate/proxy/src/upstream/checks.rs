@@ -7,51 +7,18 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures::{StreamExt as _, stream};
 use http::header::HOST;
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::time::timeout;
 use tracing::{info, warn};
 use weir_gate_experiments::Overlay;
 use weir_model::requests::{HeaderPart, HealthCheck, Route};
 
 use super::{probe::probe, service::clock, target::Target};
-use crate::gateway::Gateway;
 
 /// The time after which a check has failed.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum number of checks at once. Further ones wait.
-const MAX_CHECKS: usize = 64;
 
-/// Checks all endpoints of the services with `health`, forever.
-pub(crate) async fn run(gateway: Gateway, period: Duration) {
-    let mut rounds = interval(period);
-    rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        rounds.tick().await;
-        let Some(policy) = gateway.policy() else {
-            continue;
-        };
-        let mut due = Vec::new();
-        for (declared, service) in policy.requests.services.iter().zip(&policy.services) {
-            for member in service.members.load().iter() {
-                match &declared.health {
-                    Some(health) => due.push((&declared.name, member.target.clone(), health)),
-                    None => member.target.health.forget_checks(),
-                }
-            }
-        }
-        stream::iter(due)
-            .for_each_concurrent(MAX_CHECKS, |(service, target, health)| {
-                check(service, target, health)
-            })
-            .await;
-        for service in &policy.services {
-            service.note_checks(Instant::now());
-        }
-    }
-}
-
-async fn check(service: &str, target: Arc<Target>, health: &HealthCheck) {
+pub(crate) async fn check(service: &str, target: Arc<Target>, health: &HealthCheck) {
     let found = timeout(CHECK_TIMEOUT, probe(&target, health)).await;
     let found = found.unwrap_or_else(|_| Err("no answer in time".into()));
     let now = clock(Instant::now());

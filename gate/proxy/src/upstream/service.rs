@@ -230,7 +230,7 @@ impl Service {
     }
 
     /// Logs the start and the end of a time in which endpoints get requests although their checks fail.
-    pub(super) fn note_checks(&self, now: Instant) {
+    pub(crate) fn note_checks(&self, now: Instant) {
         let members = self.members.load();
         let is_down = |member: &Member| member.target.health.standing(clock(now)) == Standing::Down;
         let is_open =

@@ -47,7 +47,7 @@ pub struct Loaded {
     /// The warnings.
     pub warnings: Vec<LoadError>,
     /// The files that were read.
-    pub(super) paths: Vec<PathBuf>,
+    pub(crate) paths: Vec<PathBuf>,
     /// Their size with all aliases expanded.
     expanded_bytes: u64,
 }
@@ -63,7 +63,7 @@ impl Directory {
     }
 
     /// Reads all files, to replace the limits of the files `in_force`.
-    pub(super) fn reload(&self, in_force: &[PathBuf]) -> Result<Loaded, LoadError> {
+    pub(crate) fn reload(&self, in_force: &[PathBuf]) -> Result<Loaded, LoadError> {
         let Listing {
             files,
             mut unreadable,

@@ -16,7 +16,7 @@ const MAX_ENTRIES: usize = 10_000;
 
 /// The limits files at one time.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Listing {
+pub(crate) struct Listing {
     /// The files, in the order of their paths.
     pub files: Vec<Listed>,
     /// The paths that could not be searched, each with the reason.
@@ -27,7 +27,7 @@ pub(super) struct Listing {
 
 /// A file, with properties that change with its content.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Listed {
+pub(crate) struct Listed {
     pub path: PathBuf,
     pub length: u64,
     inode: u64,
@@ -36,7 +36,7 @@ pub(super) struct Listed {
 
 impl Listing {
     /// Searches a directory. Links are followed, and broken ones skipped.
-    pub(super) fn of(directory: &Directory) -> Result<Self, LoadError> {
+    pub(crate) fn of(directory: &Directory) -> Result<Self, LoadError> {
         let path = &directory.path;
         let mut search = Search {
             directory,

@@ -2,9 +2,8 @@
 
 pub(crate) mod directory;
 mod document;
-mod listing;
+pub(crate) mod listing;
 mod syntax;
-pub(crate) mod watch;
 pub(crate) mod yaml;
 
 pub use directory::{Directory, Loaded};

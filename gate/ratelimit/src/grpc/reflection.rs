@@ -9,18 +9,15 @@ use prost::DecodeError;
 use tonic::{Code, Status};
 use weir_serving::listen::Closing;
 
-use self::wire::{
-    ErrorResponse, ExtensionNumberResponse, FileDescriptorResponse, ListServiceResponse,
-    ServerReflectionRequest, ServerReflectionResponse, ServiceResponse,
-    server_reflection_request::MessageRequest, server_reflection_response::MessageResponse,
-};
 use super::{Body, PREFIX_BYTES, begin, finish, framed, schema::Schema, unframed};
-use crate::service::Service;
-
-#[allow(unreachable_pub, clippy::all, reason = "generated")]
-mod wire {
-    tonic::include_proto!("grpc.reflection.v1");
-}
+use crate::{
+    service::Service,
+    wire::reflection::{
+        ErrorResponse, ExtensionNumberResponse, FileDescriptorResponse, ListServiceResponse,
+        ServerReflectionRequest, ServerReflectionResponse, ServiceResponse,
+        server_reflection_request::MessageRequest, server_reflection_response::MessageResponse,
+    },
+};
 
 pub(super) const V1: &str = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
 pub(super) const V1_ALPHA: &str = "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo";

@@ -13,7 +13,7 @@ use super::{
     snapshot::Snapshot,
 };
 use crate::{
-    settings::{ANY_HOST, Address},
+    address::{ANY_HOST, Address},
     variables::{Result, VariableError, Variables},
 };
 

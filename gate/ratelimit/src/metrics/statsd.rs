@@ -22,7 +22,7 @@ use super::{
     snapshot::Snapshot,
     times::{Times, USUAL_BOUNDS},
 };
-use crate::{service::Service, settings::Address};
+use crate::address::Address;
 
 /// Time limit for one flush. Its increments are then sent with the next one.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
@@ -30,7 +30,11 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 const DATAGRAM_BYTES: usize = 1_432;
 
 /// Sends metrics at each interval, and once more after `stop`.
-pub(crate) async fn run(settings: Statsd, service: Arc<Service>, stop: impl Future<Output = ()>) {
+pub(crate) async fn run(
+    settings: Statsd,
+    snapshot: impl Fn() -> Snapshot + Clone + Send + 'static,
+    stop: impl Future<Output = ()>,
+) {
     let settings = Arc::new(settings);
     let mut sent = Arc::new(Sent::default());
     let mut connection = None;
@@ -42,8 +46,8 @@ pub(crate) async fn run(settings: Statsd, service: Arc<Service>, stop: impl Futu
             () = &mut stop => is_last = true,
         }
         let formatted = {
-            let (settings, service, sent) = (settings.clone(), service.clone(), sent.clone());
-            spawn_blocking(move || lines(&settings, &service.snapshot(), &sent))
+            let (settings, snapshot, sent) = (settings.clone(), snapshot.clone(), sent.clone());
+            spawn_blocking(move || lines(&settings, &snapshot(), &sent))
         };
         let Ok((lines, next)) = formatted.await else {
             return;

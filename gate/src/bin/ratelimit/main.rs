@@ -1,5 +1,6 @@
 //! The program `ratelimit`: Envoy's rate limit service. Under the name `ratelimit_config_check`, or with
 //! `-config_dir`, it checks limits files.
+#![forbid(unsafe_code)]
 
 mod check;
 

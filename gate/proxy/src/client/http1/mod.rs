@@ -11,8 +11,9 @@ use std::{future::poll_fn, rc::Rc};
 
 use bytes::Bytes;
 
-use super::{address::Peer, stream::Transport};
+use super::stream::Transport;
 use crate::{
+    address::Peer,
     exchange::{state::Client, unparsed},
     socket::poll_bytes,
     watch::{Phase, Watch},

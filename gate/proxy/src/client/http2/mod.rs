@@ -19,10 +19,12 @@ use http::Request;
 use tokio::{task::spawn_local, time::timeout};
 
 use self::reply::Reply;
-use super::{address::Peer, heads::Heads, stream::Transport};
+use super::stream::Transport;
 use crate::{
+    address::Peer,
     body::{
         Inbound,
+        heads::Heads,
         intake::{DATA_FRAME_BUDGET, Intake, Paced},
         send::MAX_UNSENT_BYTES,
     },

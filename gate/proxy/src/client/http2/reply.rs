@@ -18,13 +18,10 @@ use tokio::sync::mpsc::Receiver;
 use crate::{
     body::{Inbound, Incomplete, send::send_body},
     cause::Cause,
-    exchange::{
-        answer::Answer,
-        head,
-        headers::X_REQUEST_ID,
-        hints::{Hints, MAX_HINTS},
-    },
+    exchange::{answer::Answer, head},
     grpc,
+    headers::X_REQUEST_ID,
+    hints::{Hints, MAX_HINTS},
     upstream::upload::expects_continue,
     watch::Watch,
     worker::Worker,

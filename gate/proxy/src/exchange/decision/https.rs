@@ -4,8 +4,9 @@ use http::{HeaderMap, Response, StatusCode, Uri, header::LOCATION, uri::PathAndQ
 use weir_routing::host_name;
 
 use super::own;
-use crate::exchange::{
-    answer::Content, head, headers::X_FORWARDED_PROTO, refusal::ErrorResponse, state::Client,
+use crate::{
+    exchange::{answer::Content, refusal::ErrorResponse, state::Client},
+    headers::{X_FORWARDED_PROTO, tokens},
 };
 
 const HTTPS_PORT: u16 = 443;
@@ -21,7 +22,7 @@ pub(super) fn is_https(client: &Client, headers: &HeaderMap) -> bool {
     let told = client
         .peer
         .is_trusted
-        .then(|| head::tokens(headers, &X_FORWARDED_PROTO).last());
+        .then(|| tokens(headers, &X_FORWARDED_PROTO).last());
     told.flatten().map_or(client.peer.is_tls, |scheme| {
         scheme.eq_ignore_ascii_case(b"https")
     })

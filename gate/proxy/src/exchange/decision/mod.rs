@@ -30,13 +30,13 @@ use super::{
     answer::Content,
     authorize, cors,
     forward::{self, Protocol},
-    head, headers,
+    head,
     refusal::ErrorResponse,
     respond,
     state::Exchange,
     upgrade::Offer,
 };
-use crate::{body::Inbound, policy::Policy, upstream::upload::UploadError};
+use crate::{body::Inbound, headers, policy::Policy, upstream::upload::UploadError};
 
 /// The proxy that forwards an admitted request.
 pub(super) enum Forwarder<'a> {
@@ -112,7 +112,7 @@ pub(super) async fn decide(
     rewrite::set_forwarded(&policy, head, host, address, is_https);
     head.headers
         .insert(&headers::X_REQUEST_ID, exchange.id.clone());
-    policy.headers[index].set_in_request(exchange, &head.uri, &mut head.headers)?;
+    exchange.set_route_headers(&policy.headers[index], &head.uri, &mut head.headers)?;
     let protocol = Protocol::of(is_grpc, offer.as_ref(), route);
     forward::forward(exchange, &policy, route, service, head, body, protocol).await
 }

@@ -11,20 +11,15 @@ use weir_model::requests::Route;
 use weir_routing::fill_variables;
 
 use crate::{
-    client::address,
-    exchange::{
-        headers::{self, X_FORWARDED_FOR, X_FORWARDED_HOST, X_FORWARDED_PREFIX, X_FORWARDED_PROTO},
-        refusal::ErrorResponse,
-        state::Exchange,
-    },
+    address,
+    exchange::{refusal::ErrorResponse, state::Exchange},
+    headers::{self, X_FORWARDED_FOR, X_FORWARDED_HOST, X_FORWARDED_PREFIX, X_FORWARDED_PROTO},
     policy::Policy,
+    templates::UNKNOWN_HOST,
 };
 
 /// The `Host` for a request in HTTP/1.0 that has none. Servers that check the host usually accept it.
 pub(super) const DEFAULT_HOST: &str = "localhost";
-/// A host that no service has. It replaces [`DEFAULT_HOST`] if that has routes of its own, whose guards the request has
-/// not passed.
-pub(crate) const UNKNOWN_HOST: &str = "unknown.invalid";
 
 /// Removes the headers that no client may send. Returns the client's address as the value of a header.
 pub(super) fn remove_forgeable(

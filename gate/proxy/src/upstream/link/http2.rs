@@ -35,7 +35,7 @@ use crate::{
         intake::{Backlog, DATA_FRAME_BUDGET, Intake, Paced},
         send::{MAX_UNSENT_BYTES, send_body},
     },
-    exchange::hints::Hints,
+    hints::Hints,
     task::Task,
     upstream::{
         dial::{ConnectError, Transport, open},

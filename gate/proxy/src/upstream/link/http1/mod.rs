@@ -29,7 +29,7 @@ use crate::{
         allowance::{Allowance, LARGE_READ_BYTES},
         intake::Backlog,
     },
-    exchange::hints::Hints,
+    hints::Hints,
     simple,
     socket::poll_bytes,
     task::Task,

@@ -5,8 +5,12 @@ use std::{fs, path::PathBuf, sync::Arc, thread, time::Duration};
 
 use tracing::warn;
 
-use super::{directory::Directory, listing::Listing};
-use crate::{load_error::LoadError, reminder::Reminder, service::Service};
+use crate::{
+    files::{directory::Directory, listing::Listing},
+    load_error::LoadError,
+    reminder::Reminder,
+    service::Service,
+};
 
 /// Time between two looks at the files.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

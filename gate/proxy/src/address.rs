@@ -17,7 +17,7 @@ pub(crate) struct Peer {
     pub(crate) is_tls: bool,
 }
 
-pub(super) fn is_trusted(proxies: &[Prefix], address: IpAddr) -> bool {
+pub(crate) fn is_trusted(proxies: &[Prefix], address: IpAddr) -> bool {
     let covers = |prefix: &Prefix| Prefix::containing(address, prefix.length()) == Some(*prefix);
     proxies.iter().any(covers)
 }

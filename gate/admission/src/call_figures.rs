@@ -4,8 +4,6 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use weir_model::exposition::{Exposition, Kind};
 
-use super::{decision::CallDecision, error::CallError};
-
 /// The counts of one action.
 #[derive(Default)]
 pub(crate) struct CallCounters {
@@ -24,11 +22,12 @@ pub struct ActionFigures {
 }
 
 impl CallCounters {
-    pub(super) fn count(&self, result: &Result<CallDecision, CallError>) {
-        let counter = match result {
-            Ok(decision) if decision.is_allowed() => &self.allowed,
-            Ok(_) => &self.refused,
-            Err(_) => &self.invalid,
+    /// Counts a call. `is_allowed` is `None` if it got an error.
+    pub(crate) fn count(&self, is_allowed: Option<bool>) {
+        let counter = match is_allowed {
+            Some(true) => &self.allowed,
+            Some(false) => &self.refused,
+            None => &self.invalid,
         };
         counter.fetch_add(1, Relaxed);
     }

@@ -10,19 +10,17 @@ use http::{
 use uuid::fmt::Hyphenated;
 use weir_fields::{is_alike, with_dashes};
 
-use super::head::{has_token, tokens};
-
-pub(super) static X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
-pub(super) static X_FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
-pub(super) static X_FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
-pub(super) static X_FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
+pub(crate) static X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+pub(crate) static X_FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
+pub(crate) static X_FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
+pub(crate) static X_FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 pub(crate) static X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
 /// The longest `X-Request-Id` of a trusted proxy. A longer one is replaced.
 const MAX_REQUEST_ID_BYTES: usize = 200;
 
 /// Returns the identifier that a trusted proxy sent, or a new one.
-pub(super) fn request_id(trusted: Option<&HeaderMap>) -> HeaderValue {
+pub(crate) fn request_id(trusted: Option<&HeaderMap>) -> HeaderValue {
     let sent = trusted.and_then(|headers| headers.get(&X_REQUEST_ID));
     let is_usable =
         |id: &&HeaderValue| (1..=MAX_REQUEST_ID_BYTES).contains(&id.len()) && id.to_str().is_ok();
@@ -42,7 +40,7 @@ pub(super) fn request_id(trusted: Option<&HeaderMap>) -> HeaderValue {
 /// A header is removed too if it is [another spelling](is_alike) of one of the gate's own, or if `is_forged` selects
 /// it. That function also gets the usual spelling of a name that has another. `note_forwarded_for` gets the removed
 /// `X-Forwarded-For`.
-pub(super) fn clean_request(
+pub(crate) fn clean_request(
     headers: &mut HeaderMap,
     client: &HeaderValue,
     client_header: &HeaderName,
@@ -111,7 +109,7 @@ fn forwarded(client: &HeaderValue) -> HeaderValue {
 }
 
 /// Removes from an answer what concerns only the service's connection.
-pub(super) fn clean_answer(headers: &mut HeaderMap) {
+pub(crate) fn clean_answer(headers: &mut HeaderMap) {
     let mut lengths = 0;
     let mut is_clean = true;
     for (name, value) in &*headers {
@@ -162,7 +160,7 @@ fn keep_codings(headers: &mut HeaderMap) {
 }
 
 /// Joins the cookies, which HTTP/2 may send one by one, and HTTP/1 may not.
-pub(super) fn join_cookies(headers: &mut HeaderMap) {
+pub(crate) fn join_cookies(headers: &mut HeaderMap) {
     let cookies = headers.get_all(COOKIE);
     if cookies.iter().nth(1).is_some() {
         let all = Vec::from_iter(cookies.iter().map(HeaderValue::as_bytes));
@@ -172,7 +170,7 @@ pub(super) fn join_cookies(headers: &mut HeaderMap) {
     }
 }
 
-pub(super) fn remove_where(headers: &mut HeaderMap, is_unwanted: impl Fn(&HeaderName) -> bool) {
+pub(crate) fn remove_where(headers: &mut HeaderMap, is_unwanted: impl Fn(&HeaderName) -> bool) {
     for name in Vec::from_iter(headers.keys().filter(|name| is_unwanted(name)).cloned()) {
         headers.remove(name);
     }
@@ -193,6 +191,23 @@ fn remove_listed_in_connection(headers: &mut HeaderMap) {
         }
     }
     headers.remove(CONNECTION);
+}
+
+pub(crate) fn has_token(headers: &HeaderMap, name: &HeaderName, wanted: &str) -> bool {
+    tokens(headers, name).any(|token| token.eq_ignore_ascii_case(wanted.as_bytes()))
+}
+
+/// Returns the elements of a header that is a list.
+pub(crate) fn tokens<'a>(
+    headers: &'a HeaderMap,
+    name: &HeaderName,
+) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+    let lines = headers.get_all(name).into_iter();
+    lines.flat_map(|line| {
+        line.as_bytes()
+            .split(|&byte| byte == b',')
+            .map(<[u8]>::trim_ascii)
+    })
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use weir_traffic::latency::LatencyCounters;
 use crate::cause::Cause;
 
 /// The upper bounds of the histogram of durations, in microseconds.
-pub(super) const DURATION_BOUNDS: [u64; 13] = [
+pub(crate) const DURATION_BOUNDS: [u64; 13] = [
     500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000,
     5_000_000, 15_000_000,
 ];
@@ -37,17 +37,17 @@ type ByReason = [AtomicU64; Reason::ALL.len()];
 /// The requests of one route.
 #[derive(Default)]
 pub(crate) struct RouteFigures {
-    pub(super) admitted: AtomicU64,
+    pub(crate) admitted: AtomicU64,
     /// The admitted requests with 3xx, 4xx and 5xx. The others have succeeded.
-    pub(super) statuses: [AtomicU64; 3],
+    pub(crate) statuses: [AtomicU64; 3],
     /// The times of the requests that were not refused, since the last sample.
     pub(crate) latency: LatencyCounters,
     /// The other requests. In a flood all threads count them, so they take no lock. They need 1 kB, which a route gets
     /// with its first such request.
     shortfalls: OnceLock<Box<[ByReason; Shortfall::COUNT]>>,
     /// The requests for each of [`DURATION_BOUNDS`], and the slower ones.
-    pub(super) durations: [AtomicU64; DURATION_BOUNDS.len() + 1],
-    pub(super) total_micros: AtomicU64,
+    pub(crate) durations: [AtomicU64; DURATION_BOUNDS.len() + 1],
+    pub(crate) total_micros: AtomicU64,
 }
 
 impl RouteFigures {
@@ -89,7 +89,7 @@ impl RouteFigures {
     }
 
     /// Returns the count of each reason that has occurred, by its label.
-    pub(super) fn by_reason(&self, shortfall: Shortfall) -> BTreeMap<&'static str, u64> {
+    pub(crate) fn by_reason(&self, shortfall: Shortfall) -> BTreeMap<&'static str, u64> {
         let counters = self.shortfalls.get().into_iter();
         counters
             .flat_map(|all| Reason::ALL.iter().zip(&all[shortfall as usize]))
@@ -106,5 +106,5 @@ pub(crate) struct GateFigures {
     /// New connections that were closed, because all others were busy at the bound.
     pub(crate) dropped_connections: AtomicU64,
     /// Lines of the access log that could not be written.
-    pub(super) lost_lines: AtomicU64,
+    pub(crate) lost_lines: AtomicU64,
 }

@@ -11,17 +11,10 @@ use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::sleep,
 };
-use weir_counting::{Reservation, Verdict};
+use weir_counting::Reservation;
 
-use super::{
-    decision::CallDecision,
-    error::CallError,
-    fields::{Field, values},
-};
 use crate::{
     figures::{Counters, Event},
-    item::Item,
-    shared::Admission,
     usage::Deferred,
 };
 
@@ -30,12 +23,15 @@ const MAX_TICKETS: usize = 100_000;
 /// The time between two searches for expired tickets, whose slots return that much too late at most.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(20);
 
+/// The position and the figures of each limit that has counted tokens.
+pub(crate) type TokenLimits = Vec<(usize, Arc<Counters>)>;
+
 /// The random name of a ticket.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Ticket(u128);
+pub(crate) struct Ticket(u128);
 
 /// A ticket that is not issued yet, but counts against [`MAX_TICKETS`].
-pub(super) struct Blank {
+pub(crate) struct Blank {
     ticket: Ticket,
     hold: Duration,
     place: OwnedSemaphorePermit,
@@ -59,49 +55,10 @@ struct Open {
 /// The hits of one call. Dropping it frees the slots, leaves the rest charged, and records the usage.
 struct Holding {
     counted: Reservation,
-    /// The position and the figures of each limit that has counted tokens.
-    token_limits: Vec<(usize, Arc<Counters>)>,
+    token_limits: TokenLimits,
     usage: Option<Box<Deferred>>,
     ends_at: Instant,
     _place: OwnedSemaphorePermit,
-}
-
-impl Admission {
-    /// Frees the slots of a ticket, and sets its tokens to those in `fields`, also beyond the limits.
-    pub fn settle(&self, ticket: &[u8], fields: &[Field<'_>]) -> Result<CallDecision, CallError> {
-        let [tokens] = values(fields, ["tokens"], &[])?;
-        let tokens = tokens
-            .amount()?
-            .map(|tokens| u32::try_from(tokens).unwrap_or(u32::MAX));
-        Ok(self.tickets().redeem(ticket, |holding| {
-            if let Some(usage) = &mut holding.usage {
-                usage.settle(tokens.map(u64::from));
-            }
-            let Some(tokens) = tokens else { return };
-            for (index, counters) in &holding.token_limits {
-                counters.add(Event::CostRead, tokens.into());
-                holding.counted.settle(*index, tokens.into());
-            }
-        }))
-    }
-
-    /// Gives back all that the call of a ticket has taken.
-    pub fn cancel(&self, ticket: &[u8], fields: &[Field<'_>]) -> Result<CallDecision, CallError> {
-        values(fields, [], &[])?;
-        Ok(self.tickets().redeem(ticket, |holding| {
-            holding.counted.refund();
-            if let Some(usage) = &mut holding.usage {
-                usage.cancel();
-            }
-        }))
-    }
-
-    /// Lets all tickets expire.
-    pub fn close_tickets(&self) {
-        let mut open = self.tickets().lock();
-        open.ends.clear();
-        open.holdings.clear();
-    }
 }
 
 impl Tickets {
@@ -116,12 +73,12 @@ impl Tickets {
         MAX_TICKETS - self.places.available_permits()
     }
 
-    pub(super) fn are_exhausted(&self) -> bool {
+    pub(crate) fn are_exhausted(&self) -> bool {
         self.count() == MAX_TICKETS
     }
 
     /// Returns `None` if no further ticket can be issued.
-    pub(super) fn reserve(&self, hold: Duration) -> Option<Blank> {
+    pub(crate) fn reserve(&self, hold: Duration) -> Option<Blank> {
         let place = self.places.clone().try_acquire_owned().ok()?;
         let mut random = [0; size_of::<Ticket>()];
         aws_lc_rs::rand::fill(&mut random).ok()?;
@@ -134,24 +91,19 @@ impl Tickets {
     }
 
     /// Keeps the hits of an admitted call until its ticket is used or expires.
-    pub(super) fn issue(
+    pub(crate) fn issue(
         &self,
         Blank {
             ticket,
             hold,
             place,
         }: Blank,
-        items: &[Item],
+        token_limits: TokenLimits,
         counted: Reservation,
         usage: Option<Deferred>,
     ) -> Ticket {
-        let token_limits = (items.iter().zip(counted.outcomes()).enumerate())
-            .filter(|(_, (item, outcome))| {
-                item.rule.limit.cost.is_some() && outcome.verdict == Verdict::Within
-            })
-            .map(|(index, (item, _))| (index, item.rule.counters.clone()));
         let holding = Holding {
-            token_limits: token_limits.collect(),
+            token_limits,
             counted,
             usage: usage.map(Box::new),
             ends_at: Instant::now() + hold,
@@ -166,15 +118,42 @@ impl Tickets {
         ticket
     }
 
-    fn redeem(&self, text: &[u8], finish: impl FnOnce(&mut Holding)) -> CallDecision {
-        let holding = Ticket::parse(text).and_then(|ticket| self.lock().remove(ticket));
-        match holding.filter(|holding| Instant::now() < holding.ends_at) {
-            Some(mut holding) => {
-                finish(&mut holding);
-                CallDecision::default()
-            }
-            None => CallDecision::unknown_ticket(),
+    /// Frees the slots of a ticket, and sets its tokens. Returns `None` if it is not open.
+    pub(crate) fn settle(&self, ticket: &[u8], tokens: Option<u32>) -> Option<()> {
+        let mut holding = self.redeem(ticket)?;
+        if let Some(usage) = &mut holding.usage {
+            usage.settle(tokens.map(u64::from));
         }
+        if let Some(tokens) = tokens {
+            for (index, counters) in &holding.token_limits {
+                counters.add(Event::CostRead, tokens.into());
+                holding.counted.settle(*index, tokens.into());
+            }
+        }
+        Some(())
+    }
+
+    /// Gives back all that the call of a ticket has taken. Returns `None` if it is not open.
+    pub(crate) fn cancel(&self, ticket: &[u8]) -> Option<()> {
+        let mut holding = self.redeem(ticket)?;
+        holding.counted.refund();
+        if let Some(usage) = &mut holding.usage {
+            usage.cancel();
+        }
+        Some(())
+    }
+
+    /// Lets all tickets expire.
+    pub(crate) fn close(&self) {
+        let mut open = self.lock();
+        open.ends.clear();
+        open.holdings.clear();
+    }
+
+    fn redeem(&self, text: &[u8]) -> Option<Holding> {
+        let ticket = Ticket::parse(text)?;
+        let holding = self.lock().remove(ticket);
+        holding.filter(|holding| Instant::now() < holding.ends_at)
     }
 
     /// Drops expired tickets until none is open.

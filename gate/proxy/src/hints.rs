@@ -9,7 +9,7 @@ use http::{
 };
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
-use super::headers;
+use crate::headers;
 
 /// Maximum number of hints before one response. Further ones are dropped.
 pub(crate) const MAX_HINTS: usize = 4;

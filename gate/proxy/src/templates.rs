@@ -2,14 +2,17 @@
 
 use std::{borrow::Cow, fmt::Write as _, net::IpAddr, sync::Arc};
 
-use http::{HeaderMap, HeaderName, HeaderValue, Uri, header::HOST};
+use http::{HeaderMap, HeaderName, HeaderValue, header::HOST};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use weir_admission::{Identity, Pass, Reason};
+use weir_admission::{Identity, Pass};
 use weir_gate_experiments::{Enrolment, FlagArms, Flags};
 use weir_model::requests::{HeaderChanges, HeaderPart, Route};
 
-use super::{decision::rewrite::UNKNOWN_HOST, refusal::ErrorResponse, state::Exchange};
 use crate::secrets::{Secret, Secrets};
+
+/// A host that no service has. It replaces [`DEFAULT_HOST`] if that has routes of its own, whose guards the request has
+/// not passed.
+pub(crate) const UNKNOWN_HOST: &str = "unknown.invalid";
 
 /// The characters that are escaped in a user, a claim or a segment beside other text, so that they cannot pass for
 /// that text's separators.
@@ -27,7 +30,7 @@ pub(crate) struct RouteHeaders {
     /// The headers of a response that are removed or replaced.
     withheld: Vec<HeaderName>,
     /// True if a header needs the path as the client sent it.
-    pub(super) reads_path: bool,
+    pub(crate) reads_path: bool,
 }
 
 impl RouteHeaders {
@@ -58,25 +61,23 @@ impl RouteHeaders {
         }
     }
 
-    /// Sets the headers for the service. If a secret is missing, the request is refunded and refused.
+    /// Sets the headers for the service. `sent_path` returns the path as the client sent it.
     #[inline]
-    pub(super) fn set_in_request(
+    pub(crate) fn set_in_request<'a>(
         &self,
-        exchange: &mut Exchange,
-        uri: &Uri,
+        pass: &Pass,
+        enrolment: &Enrolment,
+        address: IpAddr,
+        sent_path: impl Fn() -> &'a str,
         headers: &mut HeaderMap,
     ) -> Result<(), MissingSecret> {
         for (name, template) in &self.request {
             let filled = template.fill(&Sources {
-                address: Some(exchange.address),
-                sent_path: if self.reads_path {
-                    exchange.sent_target(uri).path()
-                } else {
-                    ""
-                },
-                ..Sources::new(&exchange.pass, &exchange.enrolment)
+                address: Some(address),
+                sent_path: if self.reads_path { sent_path() } else { "" },
+                ..Sources::new(pass, enrolment)
             });
-            if let Some(value) = filled.inspect_err(|_| exchange.pass.refund())? {
+            if let Some(value) = filled? {
                 headers.insert(name, value);
             } else if name == HOST {
                 // A request needs a host, and the client must not choose it.
@@ -87,7 +88,7 @@ impl RouteHeaders {
     }
 
     #[inline]
-    pub(super) fn change_response(
+    pub(crate) fn change_response(
         &self,
         pass: &Pass,
         enrolment: &Enrolment,
@@ -104,7 +105,7 @@ impl RouteHeaders {
     }
 
     /// Returns the name of a secret that the gate lacks now.
-    pub(super) fn missing_secret(&self) -> Option<&str> {
+    pub(crate) fn missing_secret(&self) -> Option<&str> {
         let mut secrets = self
             .request
             .iter()
@@ -115,14 +116,7 @@ impl RouteHeaders {
 
 /// The gate lacks a secret of the route. Clients do not learn its name.
 #[derive(Debug)]
-pub(super) struct MissingSecret;
-
-impl From<MissingSecret> for ErrorResponse {
-    fn from(_: MissingSecret) -> Self {
-        Self::unavailable(Reason::NoSecret, 1)
-            .because("the gate lacks a secret of this route; see its log")
-    }
-}
+pub(crate) struct MissingSecret;
 
 /// The values for placeholders. A response has neither `address` nor `sent_path`.
 struct Sources<'a> {
