@@ -8,12 +8,13 @@ use std::{
 use maud::{Markup, html};
 use tokio::time::Instant;
 use weir_proto::admin::v1;
+use weir_system::unix_time;
 
 use crate::{
     differences::Differences,
     frame::Host,
     source::{Document, Source},
-    table::{name, now, span, text},
+    table::{name, span, text},
 };
 
 /// Maximum number of versions of each document on the page, latest first.
@@ -142,7 +143,7 @@ fn version(
                         (None, None) => @if host == Host::Node { span.quiet { "author unknown" } },
                     }
                 }
-                time data-ms=(version.stored_at_ms) { (span(now().saturating_sub(stored))) " ago" }
+                time data-ms=(version.stored_at_ms) { (span(unix_time().saturating_sub(stored))) " ago" }
             }
             @match differences {
                 Ok(Differences(lines)) => pre { (lines) },

@@ -7,13 +7,13 @@ use weir_language::requests::Catalog;
 use weir_model::{
     customer_report::OverrideReport,
     requests::{Override, Requests},
-    time::millis,
 };
 use weir_proto::admin::v1;
+use weir_system::{unix_ms, unix_time};
 
 use crate::{
     query::{Filter, Listing},
-    table::{ListPage, name, now, span, text},
+    table::{ListPage, name, span, text},
 };
 
 pub(crate) const PAGE: ListPage<OverrideReport> = ListPage {
@@ -47,7 +47,7 @@ impl Listing<OverrideReport> {
         requests: Option<&Requests>,
         filter: &Filter,
     ) -> Self {
-        let now_ms = millis(now());
+        let now_ms = unix_ms();
         let mut found = Vec::from_iter(all.filter(|one| {
             one.lasts_at(now_ms) && filter.matches(&[&one.customer, &one.author, &one.reason])
         }));
@@ -69,7 +69,7 @@ fn row(one: &OverrideReport) -> Markup {
             @if let (Some(limit), Some(numbers)) = (&one.limit, &one.numbers) { (name(limit)) ": " (numbers) }
         }
         @match one.ends_at_ms {
-            Some(end) => td.number { (span(Duration::from_millis(end).saturating_sub(now()))) },
+            Some(end) => td.number { (span(Duration::from_millis(end).saturating_sub(unix_time()))) },
             None => td.number.quiet { "no end" },
         }
         td { (name(&one.author)) }

@@ -1,8 +1,8 @@
 //! The bounds on the work for pages: data is shared by all readers, and made away from the event loop.
 
-use std::{panic::resume_unwind, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use tokio::{sync::Mutex, task::spawn_blocking, time::Instant};
+use tokio::{sync::Mutex, time::Instant};
 
 /// The last value that was made, with its key and the time at which it is out of date.
 #[derive(Debug)]
@@ -33,15 +33,5 @@ impl<T> Kept<T> {
         let value = Arc::new(make.await);
         *last = Some((key.to_owned(), Instant::now() + self.period, value.clone()));
         value
-    }
-}
-
-/// Does work of milliseconds on another thread, so that no lease and no call waits for it.
-pub async fn in_background<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match spawn_blocking(work).await {
-        Ok(value) => value,
-        Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
-        // The runtime is shutting down, and will drop the caller.
-        Err(_) => std::future::pending().await,
     }
 }

@@ -23,7 +23,7 @@ mod table;
 pub use self::{
     differences::Differences,
     frame::{Frame, Host},
-    kept::{Kept, in_background},
+    kept::Kept,
     query::{Filter, Listing},
     recorder::Recorder,
     routes::{UPDATE_PERIOD, routes},

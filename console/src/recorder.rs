@@ -7,11 +7,10 @@ use std::{
 
 use tokio::time::sleep;
 use weir_proto::gate::v1::FiguresQuestion;
+use weir_system::{in_background, unix_time};
 use weir_traffic::history::{
     Excerpt, History, RECORDING_DELAY, STEP, Tally, shown_from, until_next,
 };
-
-use crate::{kept::in_background, table::now};
 
 /// A handle to the history. Clones share it. Only background threads take its lock.
 #[derive(Clone, Debug, Default)]
@@ -30,7 +29,7 @@ impl Recorder {
 
     /// Waits until the next step can be recorded.
     pub async fn next_step() {
-        sleep(until_next(STEP, now()) + RECORDING_DELAY).await;
+        sleep(until_next(STEP, unix_time()) + RECORDING_DELAY).await;
     }
 
     /// Records the last step.
@@ -56,7 +55,7 @@ impl Recorder {
         work: impl FnOnce(&mut History, u64) -> T + Send + 'static,
     ) -> T {
         let history = self.0.clone();
-        let now = now().as_secs();
+        let now = unix_time().as_secs();
         in_background(move || {
             work(
                 &mut history.lock().unwrap_or_else(PoisonError::into_inner),

@@ -13,6 +13,7 @@ use axum::{
 use maud::Markup;
 use tokio::sync::Mutex;
 use weir_proto::gate::v1::FiguresQuestion;
+use weir_system::{in_background, unix_time};
 use weir_traffic::{
     figures::Figures,
     history::{STEP, shown_from},
@@ -24,11 +25,10 @@ use crate::{
     changes::Changes,
     customers, experiments, files,
     frame::Frame,
-    kept::{Kept, in_background},
+    kept::Kept,
     query::Filter,
     requests::{MAX_KEYS, Subject, View},
     source::Source,
-    table::now,
 };
 
 /// The time for which data is shared between readers, and the time between two updates of a live page.
@@ -149,7 +149,7 @@ async fn history<S: Source>(State(console): Shared<S>, Path(subject): Path<Strin
         return (StatusCode::NOT_FOUND, "invalid name\n").into_response();
     }
     let make = async {
-        let now = now().as_secs();
+        let now = unix_time().as_secs();
         let time = shown_from(&subject, now)..now;
         let excerpt = console.source.history(subject.clone()).await?;
         in_background(|| serde_json::to_string(&excerpt.chart(time)))

@@ -1,6 +1,6 @@
 //! Tables, and the texts in them.
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use maud::{Markup, html};
 use weir_model::names::{clipped, printable};
@@ -90,11 +90,6 @@ pub(crate) fn text(text: &str) -> String {
 pub(crate) fn name(name: &str) -> Markup {
     let name = text(name);
     html! { bdi.clip title=(name) { (name) } }
-}
-
-/// Returns the time since 1970.
-pub(crate) fn now() -> Duration {
-    UNIX_EPOCH.elapsed().unwrap_or_default()
 }
 
 /// Formats a time in its largest useful unit.

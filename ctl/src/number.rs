@@ -1,8 +1,8 @@
 //! Formatted numbers: three digits and a prefix.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
-use weir_model::time::millis;
+use weir_system::unix_ms;
 pub(crate) use weir_traffic::number::{grouped, short};
 
 /// Formats a number, marked as one for each key if the limit is keyed: `500/key`.
@@ -49,8 +49,8 @@ pub(crate) fn span(milliseconds: u64) -> String {
 
 /// Formats the age of a time in milliseconds since 1970: `3 min ago`.
 pub(crate) fn ago(at_ms: i64) -> String {
-    let at = SystemTime::UNIX_EPOCH + Duration::from_millis(u64::try_from(at_ms).unwrap_or(0));
-    format!("{} ago", span(millis(at.elapsed().unwrap_or_default())))
+    let age_ms = unix_ms().saturating_sub(u64::try_from(at_ms).unwrap_or(0));
+    format!("{} ago", span(age_ms))
 }
 
 #[cfg(test)]

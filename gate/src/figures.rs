@@ -3,15 +3,15 @@
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::{Duration, Instant, UNIX_EPOCH},
+    time::{Duration, Instant},
 };
 
 use tokio::time::{interval, sleep};
 use weir_admission::LimitFigures;
-use weir_console::in_background;
 use weir_model::requests::{RequestLimit, Requests};
 use weir_proto::gate::v1::FiguresQuestion;
 use weir_proxy::{EndpointSnapshot, Gateway, RouteSnapshot, throttle};
+use weir_system::{in_background, unix_time};
 use weir_traffic::{
     figures::{Action, Count, Endpoint, Figures, Gate, Limit, Route, Service, Throttle},
     heavy_keys,
@@ -46,11 +46,7 @@ impl Sampler {
             let this = self.clone();
             in_background(move || this.take_sample(&mut this.samples())).await;
             self.gateway.admission().tail().sweep(Instant::now());
-            sleep(until_next(
-                SAMPLE_INTERVAL,
-                UNIX_EPOCH.elapsed().unwrap_or_default(),
-            ))
-            .await;
+            sleep(until_next(SAMPLE_INTERVAL, unix_time())).await;
         }
     }
 
@@ -117,7 +113,7 @@ impl Sampler {
 }
 
 fn present_step() -> u64 {
-    UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() / STEP.as_secs()
+    unix_time().as_secs() / STEP.as_secs()
 }
 
 /// Returns the present totals, without rates.

@@ -6,7 +6,6 @@ use std::sync::{
 };
 
 use tracing::info;
-use weir_console::in_background;
 use weir_counting::Counting;
 use weir_experiment::{Tally, TallyKey};
 use weir_gate_experiments::{Live, Outbox};
@@ -14,6 +13,7 @@ use weir_model::{experiment::Record, exposition::Exposition};
 use weir_proto::gate::v1::FiguresQuestion;
 use weir_proxy::Gateway;
 use weir_ratelimit::Embedded;
+use weir_system::in_background;
 use weir_traffic::figures::{Figures, NO_DOCUMENT, UNREADABLE_DOCUMENT};
 
 use crate::{experiment_store::Alone, figures::Sampler, versions::Versions};

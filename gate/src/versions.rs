@@ -3,12 +3,11 @@
 use std::{
     collections::VecDeque,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::UNIX_EPOCH,
 };
 
 use weir_console::Differences;
-use weir_model::time::millis;
 use weir_proto::admin::v1;
+use weir_system::unix_ms;
 
 /// Maximum number of versions. The oldest is dropped.
 const MAX_VERSIONS: usize = 100;
@@ -20,7 +19,7 @@ pub(crate) struct Versions(Arc<Mutex<VecDeque<(v1::Version, Differences)>>>);
 impl Versions {
     /// Adds the version that has just come into force.
     pub(crate) fn add(&self, version: u64, differences: Differences) {
-        let stored_at_ms = millis(UNIX_EPOCH.elapsed().unwrap_or_default()).cast_signed();
+        let stored_at_ms = unix_ms().cast_signed();
         let mut versions = self.lock();
         if let Some((replaced, _)) = versions.front_mut() {
             replaced.in_force = false;

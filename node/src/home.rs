@@ -10,10 +10,9 @@ use std::{
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tracing::error;
-use weir_coord::zookeeper::table::unix_ms;
 use weir_coord_core::{identity::Home, member::Memory};
 use weir_model::FleetId;
-use weir_system::{durable, other_fleet};
+use weir_system::{durable, other_fleet, unix_ms};
 
 const FILE: &str = "fleet.json";
 /// The version of the file's format.

@@ -1,8 +1,17 @@
 //! Services of the operating system that all of Weir's programs use in the same way.
 #![forbid(unsafe_code)]
 
+mod background;
 pub mod durable;
 pub mod log_file;
 pub mod other_fleet;
+mod random;
 pub mod regular_file;
 pub mod systemd;
+mod wall_clock;
+
+pub use self::{
+    background::in_background,
+    random::{random_id, random_number},
+    wall_clock::{unix_ms, unix_time},
+};

@@ -10,10 +10,13 @@ use std::{
 
 use tracing::warn;
 
-/// The socket of the service manager, if one has started the gate.
+/// The socket of the service manager, if one has started this process.
 pub struct Systemd(pub Option<String>);
 
 impl Systemd {
+    /// The environment variable that names the socket.
+    pub const VARIABLE: &str = "NOTIFY_SOCKET";
+
     /// Sends lines of the form `NAME=VALUE`.
     pub fn notify(&self, state: &str) {
         if let Some(socket) = &self.0

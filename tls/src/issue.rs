@@ -20,6 +20,7 @@ use rustls::{
 };
 use thiserror::Error;
 use weir_model::NodeId;
+use weir_system::unix_time;
 
 use crate::identity::{Identity, Role};
 
@@ -180,7 +181,7 @@ fn named(name: &str) -> DistinguishedName {
 }
 
 fn set_validity(params: &mut CertificateParams, valid: Duration) {
-    let now = SystemTime::now();
+    let now = SystemTime::UNIX_EPOCH + unix_time();
     params.not_before = (now - BACKDATED).into();
     params.not_after = (now + valid).into();
 }

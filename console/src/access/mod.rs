@@ -10,5 +10,4 @@ pub use self::{
     guard::{AccessControl, AccessSettings, limit_request_rate, require_token},
     request_limiter::RequestLimiter,
     secret::{MIN_TOKEN_BYTES, Secret},
-    session::random_number,
 };

@@ -4,13 +4,9 @@
 //! other programs. It contains a random number that is only valid for the console of this process, until it
 //! ends.
 
-use std::{
-    fs::File,
-    io::{self, Read as _},
-};
-
 use axum::http::{HeaderMap, header};
 use tracing::error;
+use weir_system::random_number;
 
 use super::secret::Secret;
 
@@ -58,17 +54,6 @@ impl Session {
             "{COOKIE}={number}; Path=/; HttpOnly; SameSite=Strict{secure}"
         ))
     }
-}
-
-/// Returns an unpredictable number.
-///
-/// # Errors
-///
-/// If the system has no source of them.
-pub fn random_number() -> io::Result<u128> {
-    let mut bytes = [0; 16];
-    File::open("/dev/urandom")?.read_exact(&mut bytes)?;
-    Ok(u128::from_ne_bytes(bytes))
 }
 
 #[cfg(test)]

@@ -1,9 +1,6 @@
 //! Keeps ephemeral znodes in Curator's format for services without a ZooKeeper client.
 
-use std::{
-    collections::BTreeMap,
-    time::{Duration, SystemTime},
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use thiserror::Error;
 use tokio::{
@@ -11,6 +8,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 use weir_model::requests::Scheme;
+use weir_system::unix_time;
 use zookeeper_client::{Acls, Client, CreateMode, Error, SessionId};
 
 use super::{addresses::is_local, curator, instance::instance};
@@ -47,7 +45,7 @@ impl Registration {
 
     fn data(&self) -> Vec<u8> {
         let name = self.directory.rsplit('/').next().unwrap_or_default();
-        let since = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let since = unix_time();
         curator::write(
             name,
             &self.id(),

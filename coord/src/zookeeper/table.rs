@@ -16,6 +16,7 @@ mod write;
 use std::{collections::BTreeSet, sync::Arc};
 
 use tokio::sync::{Mutex, mpsc, oneshot, watch};
+use weir_system::{in_background, unix_ms};
 
 pub use rows::{Change, MAX_ROWS_PER_SHARD, Outcome, Row, SHARDS, Shard};
 pub use snapshot::{Freshness, Snapshot};
@@ -122,21 +123,4 @@ impl<R: Row> Table<R> {
     pub async fn recover(&self) -> Result<(), PolicyError> {
         self.replica.lock().await.open().await.map(drop)
     }
-}
-
-/// Runs work on many rows in another thread, since it would delay the daemon's tick.
-pub async fn in_background<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(work).await {
-        Ok(result) => result,
-        Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-        // The runtime is shutting down, and drops this task next.
-        Err(_) => std::future::pending().await,
-    }
-}
-
-/// Returns the wall clock in milliseconds since 1970, on which rows end.
-#[must_use]
-pub fn unix_ms() -> u64 {
-    let since_1970 = std::time::SystemTime::UNIX_EPOCH.elapsed();
-    weir_model::time::millis(since_1970.unwrap_or_default())
 }

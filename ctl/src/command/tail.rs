@@ -1,13 +1,10 @@
 //! `weir tail`.
 
-use std::{
-    hash::{BuildHasher as _, RandomState},
-    process::ExitCode,
-    time::Duration,
-};
+use std::{process::ExitCode, time::Duration};
 
 use tokio::time::{Instant, sleep};
 use weir_proto::gate::v1::{TailQuestion, gate_question::Kind};
+use weir_system::random_id;
 use weir_traffic::tail::{Batch, Refusal};
 
 use super::{
@@ -29,7 +26,7 @@ const RESUMED: &str =
 /// Prints refusals until it is interrupted. It outlasts reloads, and gives up after `--timeout` without a reply.
 pub(super) fn run(cli: &Cli, arguments: &Tail) -> anyhow::Result<ExitCode> {
     let question = Kind::Tail(TailQuestion {
-        reader: RandomState::new().hash_one(()),
+        reader: random_id(),
         route: arguments.route.clone(),
         limit: arguments.limit.clone(),
         customer: arguments.customer.clone(),

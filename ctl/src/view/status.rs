@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 use weir_proto::admin::v1;
+use weir_system::unix_time;
 
 use super::{
     basic::{Key, Node, UNKNOWN},
@@ -142,10 +143,7 @@ impl From<v1::StatusReply> for Status {
 impl Status {
     /// Returns the status of a fleet whose gates may have a problem.
     pub(crate) fn new(reply: v1::StatusReply, of_gates: Option<String>) -> Self {
-        let now_s = std::time::UNIX_EPOCH
-            .elapsed()
-            .unwrap_or_default()
-            .as_secs();
+        let now_s = unix_time().as_secs();
         Self {
             lists: ListProblems::among(&reply.members),
             problems: problems::of_fleet(&reply, of_gates, now_s),

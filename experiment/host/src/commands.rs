@@ -5,11 +5,10 @@
     reason = "the module's text describes all errors"
 )]
 
-use std::{net::IpAddr, time::SystemTime};
+use std::net::IpAddr;
 
 use serde_json::json;
 use tonic::Status;
-use weir_console::access::random_number;
 use weir_experiment::Report;
 use weir_language::{
     Diagnostic, Severity,
@@ -19,6 +18,7 @@ use weir_model::experiment::{
     End, Experiment, ExperimentId, FLAGS_LEVEL, Phase, Record, Seeds, Start, Summary, Unit,
 };
 use weir_proto::admin::v1;
+use weir_system::{random_number, unix_time};
 
 /// Reads the experiment of a request, with the warnings about its file.
 pub fn definition(
@@ -64,7 +64,7 @@ pub fn prepare(
     request: &v1::StartExperimentRequest,
 ) -> Result<Start, Status> {
     let random = || random_number().map(|number| number as u64);
-    let since_1970 = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    let since_1970 = unix_time();
     Ok(Start {
         experiment,
         is_rollout: request.rollout.is_some(),

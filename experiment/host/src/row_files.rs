@@ -5,13 +5,13 @@ use std::{
     fs, io,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, PoisonError},
-    time::{Duration, Instant, SystemTime},
+    time::{Duration, Instant},
 };
 
 use tracing::warn;
-use weir_console::in_background;
 use weir_experiment::rows::{Changes, Cursor, Moment, Rows, Step, Sums};
 use weir_model::experiment::{ExperimentId, Record};
+use weir_system::{in_background, unix_time};
 
 use crate::journal::Journal;
 
@@ -149,10 +149,7 @@ impl RowFile {
     }
 
     pub(crate) async fn sums(&self) -> Sums {
-        let now = Moment::new(
-            &self.record,
-            SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default(),
-        );
+        let now = Moment::new(&self.record, unix_time());
         self.with(move |state| state.rows.sums(now)).await
     }
 

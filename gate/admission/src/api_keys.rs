@@ -1,9 +1,10 @@
 //! API keys, by their SHA-256.
 
-use std::{collections::BTreeSet, sync::Arc, time::UNIX_EPOCH};
+use std::{collections::BTreeSet, sync::Arc};
 
 use aws_lc_rs::digest::{SHA256, digest};
 use weir_model::requests::ApiKey;
+use weir_system::unix_time;
 
 use crate::{
     denial::Denial,
@@ -81,7 +82,7 @@ impl ApiKeys {
 impl Stored {
     fn has_expired(&self) -> bool {
         self.expires_at_seconds
-            .is_some_and(|end| UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() >= end)
+            .is_some_and(|end| unix_time().as_secs() >= end)
     }
 }
 

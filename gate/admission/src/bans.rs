@@ -7,12 +7,12 @@ use std::{
         PoisonError, RwLock,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
-    time::UNIX_EPOCH,
 };
 
 use http::StatusCode;
 use serde::{Serialize, Serializer};
-use weir_model::{prefix::Prefix, time::millis};
+use weir_model::prefix::Prefix;
+use weir_system::unix_ms;
 
 use crate::{reason::Reason, refusal::Refusal};
 
@@ -35,12 +35,8 @@ impl Ban {
 
     /// Returns the time until its end, in milliseconds.
     pub fn left_ms(self) -> u64 {
-        self.ends_at_ms.saturating_sub(unix_time_ms())
+        self.ends_at_ms.saturating_sub(unix_ms())
     }
-}
-
-fn unix_time_ms() -> u64 {
-    millis(UNIX_EPOCH.elapsed().unwrap_or_default())
 }
 
 /// The bans that all workers share.

@@ -1,12 +1,10 @@
 //! The overrides of customers. Each ends by this gate's wall clock.
 
-use std::{ops::Range, sync::Arc, time::UNIX_EPOCH};
+use std::{ops::Range, sync::Arc};
 
 use smallvec::SmallVec;
-use weir_model::{
-    requests::{Override, Terms},
-    time::millis,
-};
+use weir_model::requests::{Override, Terms};
+use weir_system::unix_ms;
 
 use crate::{
     identity::Identity,
@@ -70,11 +68,7 @@ impl Overrides {
             .any(|one| one.ends_at_ms.is_some());
         CustomerOverrides {
             rows: (count > 0).then(|| (Arc::clone(&shard), own)),
-            now_ms: if has_end {
-                millis(UNIX_EPOCH.elapsed().unwrap_or_default())
-            } else {
-                0
-            },
+            now_ms: if has_end { unix_ms() } else { 0 },
         }
     }
 }

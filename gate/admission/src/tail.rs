@@ -10,12 +10,13 @@ use std::{
         Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
-    time::{Duration, Instant, UNIX_EPOCH},
+    time::{Duration, Instant},
 };
 
 use http::{Method, Uri};
 use weir_model::{names::clipped, prefix::Prefix, time::Utc};
 use weir_proto::gate::v1::TailQuestion;
+use weir_system::unix_time;
 use weir_traffic::tail::{Batch, MAX_REFUSALS, Refusal};
 
 use crate::reason::Reason;
@@ -190,7 +191,7 @@ impl Reader {
 impl Refused<'_> {
     #[cold]
     fn record(&self) -> Refusal {
-        let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+        let now = unix_time();
         let customer = self.customer.map(|name| clipped(name, MAX_TEXT_CHARS));
         Refusal {
             time: format!("{}.{:03}Z", Utc(now.as_secs()), now.subsec_millis()),

@@ -3,13 +3,14 @@
 use std::{
     path::Path,
     sync::atomic::{AtomicI64, Ordering::Relaxed},
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 
 use nix::time::ClockId;
 use weir_gate_core::Time;
 use weir_model::health::{FleetClock, boot_unix_ms};
 use weir_node_client::introduce;
+use weir_system::unix_time;
 
 /// The value of [`MEDIAN`] while there is none.
 const NO_MEDIAN: i64 = i64::MIN;
@@ -22,7 +23,7 @@ pub(crate) fn now() -> Time {
         .now()
         .expect("Linux has a boot clock")
         .into();
-    let own = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    let own = unix_time();
     let unix = match MEDIAN.load(Relaxed) {
         NO_MEDIAN => own,
         median => FleetClock::Median(median).corrected(own, monotonic),

@@ -1,7 +1,6 @@
 //! A server's start among the others, and its leave: alone, with a list of peers, or in a fleet.
 
 use std::{
-    hash::{BuildHasher as _, RandomState},
     net::{Ipv6Addr, SocketAddr},
     path::PathBuf,
     sync::{Arc, atomic::AtomicBool, mpsc},
@@ -19,6 +18,7 @@ use tokio::{
 use tracing::warn;
 use weir_gate_core::{Engine, GateId, Phase, TICK};
 use weir_model::partition::StoreId;
+use weir_system::random_id;
 use weir_tls::{Credentials, Security, TlsFiles};
 
 use crate::{
@@ -81,7 +81,7 @@ impl Membership {
     async fn with_peers(settings: &Settings) -> Result<Self, StartError> {
         let seed = Seed::new(settings.secret.as_deref());
         let greeting = Greeting {
-            number: random(),
+            number: random_id(),
             seed_check: seed.check(),
             is_in_fleet: false,
         };
@@ -148,14 +148,14 @@ impl Membership {
         // The table has the real seed, so this check only keeps servers without a fleet out.
         let seed = Seed::of_fleet([0; 2]);
         let greeting = Greeting {
-            number: random(),
+            number: random_id(),
             seed_check: seed.check(),
             is_in_fleet: true,
         };
         let me = gate_id(greeting.number, certified);
         // A wrong clock would end the windows in the file.
         clock::ask_node(&fleet.socket).await;
-        let (mut store, saved) = Store::open(&fleet.state_dir, StoreId(random()), now().unix);
+        let (mut store, saved) = Store::open(&fleet.state_dir, StoreId(random_id()), now().unix);
         let mut engine = Engine::in_fleet(me, settings.max_keys, store.id, saved, now());
         engine.set_saved_table(store.table().cloned());
         // The first report has to be right about the disk.
@@ -345,9 +345,4 @@ async fn tick(hub: Arc<Hub>) {
         ticks.tick().await;
         hub.with_engine(Engine::tick);
     }
-}
-
-fn random() -> u64 {
-    // The standard library seeds this state from the system's random numbers.
-    RandomState::new().hash_one(())
 }

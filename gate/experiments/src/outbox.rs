@@ -11,8 +11,8 @@ use std::{
 
 use arc_swap::ArcSwap;
 use tokio::time::sleep;
-use weir_console::in_background;
 use weir_proto::tallies::v1::EventBatch;
+use weir_system::in_background;
 
 use crate::{live::Live, spool::Spool};
 

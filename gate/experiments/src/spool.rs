@@ -5,12 +5,10 @@ use std::{
     fs, io,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::SystemTime,
 };
 
 use tracing::warn;
-use weir_console::in_background;
-use weir_system::durable;
+use weir_system::{durable, in_background, unix_time};
 
 /// The extension of the files, with the version of their format: one message of Protocol Buffers.
 const EXTENSION: &str = "v1";
@@ -62,10 +60,7 @@ impl Spool {
 
     /// Adds a message. It blocks.
     pub fn push(&self, message: &impl prost::Message) {
-        let time = SystemTime::UNIX_EPOCH
-            .elapsed()
-            .unwrap_or_default()
-            .as_nanos();
+        let time = unix_time().as_nanos();
         let path = self
             .directory
             .join(format!("{time:020}-{}.{EXTENSION}", std::process::id()));

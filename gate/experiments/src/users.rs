@@ -1,15 +1,13 @@
 //! The exposures and outcomes of one experiment that are still in this process.
 
-use std::{
-    sync::{
-        Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
-    time::SystemTime,
+use std::sync::{
+    Mutex, MutexGuard, PoisonError,
+    atomic::{AtomicU64, Ordering::Relaxed},
 };
 
 use weir_experiment::rows::{Event, Moment, Unsent, Values};
 use weir_model::experiment::{Assigned, Record};
+use weir_system::unix_time;
 
 /// The number of users whose further exposures are left out. A new one takes the place of another, whose next exposure
 /// is then sent without effect.
@@ -56,7 +54,7 @@ impl UserEvents {
     }
 
     fn push(&self, record: &Record, user: Assigned, values: Option<Values>) {
-        let at = Moment::new(record, SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
+        let at = Moment::new(record, unix_time());
         self.unsent().push(Event {
             user: user.unit_hash,
             arm: user.arm as u8,

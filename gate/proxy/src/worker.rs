@@ -10,6 +10,7 @@ use http::HeaderValue;
 use tokio_rustls::TlsAcceptor;
 use tracing::warn;
 use weir_admission::warning::Warning;
+use weir_system::unix_time;
 
 use crate::{
     body::{budget::Budget, intake::Backlog},
@@ -72,7 +73,7 @@ impl Worker {
     /// Returns the present time for the header `Date`.
     pub(crate) fn date(&self) -> HeaderValue {
         let now = || {
-            let text = httpdate::fmt_http_date(SystemTime::now());
+            let text = httpdate::fmt_http_date(SystemTime::UNIX_EPOCH + unix_time());
             text.try_into().unwrap_or(HeaderValue::from_static(""))
         };
         self.date.borrow_mut().get_or_insert_with(now).clone()

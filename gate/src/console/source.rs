@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use weir_console::{Differences, Document, Filter, Listing, Recorder, Source, in_background};
+use weir_console::{Differences, Document, Filter, Listing, Recorder, Source};
 use weir_experiment::Report;
 use weir_experiment_host::for_console;
 use weir_model::{customer_report::OverrideReport, experiment::Record};
 use weir_proto::{admin::v1, gate::v1::FiguresQuestion};
+use weir_system::in_background;
 use weir_traffic::{figures::Figures, history::Excerpt};
 
 use crate::parts::RunningGate;

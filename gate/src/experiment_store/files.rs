@@ -10,11 +10,13 @@ use std::{
 use serde::{Deserialize, Serialize};
 use tonic::Status;
 use tracing::info;
-use weir_console::in_background;
 use weir_experiment_host::Store;
 use weir_gate_experiments::{Live, if_present};
 use weir_model::experiment::{ExperimentId, Phase, Record, ResultPart};
-use weir_system::durable::{self, create_private_directory};
+use weir_system::{
+    durable::{self, create_private_directory},
+    in_background,
+};
 
 const RECORDS: &str = "records.json";
 

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use tonic::{Request, Response, Status};
 use tracing::info;
-use weir_console::in_background;
 use weir_experiment_host::commands::{self, reply};
 use weir_language::experiment::Documents;
 use weir_model::experiment::{End, Phase, Record};
 use weir_proto::admin::v1::{self, experiments_server::Experiments};
 use weir_proxy::policy::Document;
+use weir_system::in_background;
 
 use super::refresh;
 use crate::parts::RunningGate;

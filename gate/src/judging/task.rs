@@ -5,7 +5,6 @@ use std::{fs::File, sync::Arc, time::Instant};
 use tokio::{sync::watch, task::JoinHandle, time::timeout};
 use tonic::Status;
 use tracing::warn;
-use weir_console::in_background;
 use weir_experiment::rows::Step;
 use weir_experiment_host::{
     Judges, LOOK_PERIOD, PendingTallies, RowFiles, Store as _, WAIT_PERIOD,
@@ -14,6 +13,7 @@ use weir_gate_experiments::{FLUSH_PERIOD, Spool};
 use weir_language::experiment::{Documents, Standing};
 use weir_model::experiment::{End, Phase, Record};
 use weir_proto::tallies::v1::{EventBatch, TallyReport};
+use weir_system::in_background;
 
 use super::refresh;
 use crate::{experiment_store::Files, parts::RunningGate};

@@ -136,7 +136,7 @@ impl Inheritance {
         let was_ready = variables.remove(WAS_READY).map(|text| text == "true");
         Ok(Self {
             sockets,
-            systemd: Systemd(variables.remove("NOTIFY_SOCKET")),
+            systemd: Systemd(variables.remove(Systemd::VARIABLE)),
             reload_socket: reload_socket::path(variables),
             predecessor: was_ready.map(|was_ready| Predecessor { was_ready }),
             command: (program, arguments),

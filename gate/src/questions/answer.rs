@@ -10,13 +10,13 @@ use serde::Serialize;
 use serde_json::json;
 use tracing::info;
 use weir_admission::{CallError, Identity};
-use weir_console::in_background;
 use weir_language::experiment::no_such;
 use weir_proto::gate::v1::{
     CallQuestion, CustomerQuestion, ExplainQuestion, GateQuestion, GateReply, ResetQuestion,
     TailQuestion, gate_question::Kind,
 };
 use weir_proxy::{DescribedRequest, Gateway};
+use weir_system::in_background;
 
 use super::{files, text};
 use crate::parts::RunningGate;

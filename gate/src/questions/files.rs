@@ -4,9 +4,9 @@ use std::{path::Path, time::Duration};
 
 use tokio::time::timeout;
 use weir_admission::{check_key_file, system_tls};
-use weir_console::in_background;
 use weir_proto::gate::v1::FilesQuestion;
 use weir_proxy::{Gateway, secrets};
+use weir_system::in_background;
 
 /// Maximum time for reading all files, which is less than a node waits. The reply then says that they are unchecked.
 const READ_TIMEOUT: Duration = Duration::from_millis(1_500);

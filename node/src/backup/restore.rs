@@ -8,11 +8,12 @@ use tracing::info;
 use weir_coord::zookeeper::{
     IDENTITY_PATH,
     backup::{Action, Activation, Contents, Plan, Step, Subject},
-    table::{Change, ChangeError, Outcome, Row, unix_ms},
+    table::{Change, ChangeError, Outcome, Row},
 };
 use weir_experiment_host::commands::ability_of;
 use weir_language::splits;
 use weir_proto::admin::v1::{self, admin_server::Admin as _};
+use weir_system::unix_ms;
 
 use super::service::read_fleet;
 use crate::{

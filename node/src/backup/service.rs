@@ -1,9 +1,6 @@
 //! The operators' gRPC service for backups.
 
-use std::{
-    time::{Duration, SystemTime},
-    vec,
-};
+use std::{time::Duration, vec};
 
 use tokio::time::{Instant, sleep};
 use tonic::{Request, Response, Status, Streaming};
@@ -17,6 +14,7 @@ use weir_proto::{
     },
     backup::{Assembly, BackupError, MAX_PART_BYTES},
 };
+use weir_system::unix_time;
 use weir_tls::Role;
 
 use super::restore::restore;
@@ -74,7 +72,7 @@ impl Backups for BackupsService {
         let (copy, bans) = self.permitted(&request)?;
         let (znodes, _) = read_fleet(copy, bans, &self.admin).await?;
         info!(znodes = znodes.len(), "backup taken");
-        let since_1970 = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let since_1970 = unix_time();
         let backup = v1::Backup {
             fleet: copy.fleet().to_owned(),
             taken_at_ms: since_1970.as_millis().try_into().unwrap_or(i64::MAX),

@@ -1,15 +1,10 @@
 //! The bans that one gate has yet to receive, and those that gates have confirmed.
 
-use std::{
-    collections::BTreeMap,
-    future::pending,
-    hash::{BuildHasher as _, RandomState},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, future::pending, sync::Arc};
 
 use tokio::sync::watch;
-use weir_coord::zookeeper::table::{in_background, unix_ms};
 use weir_proto::gate::v1::{BanReceipt, FeedBan, FeedBanShard};
+use weir_system::{in_background, random_id, unix_ms};
 
 use super::{BannedPrefixes, Bans, InForce};
 
@@ -48,7 +43,7 @@ struct Receipts {
 impl Receipts {
     fn new(confirmations: Confirmations) -> Self {
         // A counter would let a receipt for the previous daemon count for this one.
-        let stream = RandomState::new().hash_one(());
+        let stream = random_id();
         confirmations.0.send_modify(|streams| {
             streams.insert(stream, 0);
         });

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use tokio::sync::watch;
 use weir_coord::zookeeper::{
     Ban,
-    table::{Shard, Snapshot, in_background},
+    table::{Shard, Snapshot},
 };
 use weir_model::prefix::Prefix;
+use weir_system::in_background;
 
 use super::protection::Protection;
 

@@ -15,11 +15,9 @@ mod store;
 use std::{path::Path, sync::Arc, time::Duration};
 
 use tokio::{sync::watch, time::timeout};
-use weir_coord::zookeeper::{
-    RequestsStore,
-    table::{Freshness, in_background},
-};
+use weir_coord::zookeeper::{RequestsStore, table::Freshness};
 use weir_model::prefix::Prefix;
+use weir_system::in_background;
 
 pub(crate) use feed::{BanFeed, Confirmations};
 pub(crate) use in_force::{BannedPrefixes, InForce};

@@ -12,9 +12,9 @@ use tokio::{sync::watch, time::sleep};
 use tracing::error;
 use weir_coord::zookeeper::{
     Ban,
-    table::{Freshness, Snapshot, unix_ms},
+    table::{Freshness, Snapshot},
 };
-use weir_system::durable;
+use weir_system::{durable, unix_ms};
 
 /// The file's name in the state directory.
 pub(crate) const FILE: &str = "bans.json";

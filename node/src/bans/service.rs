@@ -7,13 +7,14 @@ use tracing::info;
 use weir_console::{Filter, Listing};
 use weir_coord::zookeeper::{
     Ban,
-    table::{Change, Freshness, Outcome, unix_ms},
+    table::{Change, Freshness, Outcome},
 };
 use weir_model::{ban::covering, prefix::Prefix};
 use weir_proto::{
     admin::v1::{self, bans_server::BansServer},
     bans::MAX_REQUEST_BYTES,
 };
+use weir_system::unix_ms;
 use weir_tls::Role;
 
 use super::{
@@ -40,7 +41,7 @@ impl Bans {
     /// Returns the fleet's bans for the console. Those that end last come first, since they are usually the newest.
     pub(crate) async fn listing(&self, filter: Filter) -> Listing<v1::Ban> {
         let in_force = self.in_force.borrow().clone();
-        weir_console::in_background(move || {
+        weir_system::in_background(move || {
             let now_ms = unix_ms();
             let rows = in_force.stored.rows(now_ms);
             let mut found = Vec::from_iter(

@@ -5,9 +5,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::watch;
 use weir_coord::zookeeper::{
     Ban, PolicyError, RequestsStore,
-    table::{Change, ChangeError, Freshness, Outcome, Snapshot, Table, in_background, unix_ms},
+    table::{Change, ChangeError, Freshness, Outcome, Snapshot, Table},
 };
 use weir_model::{ban::covering, prefix::Prefix};
+use weir_system::{in_background, unix_ms};
 
 use super::saved::SavedFile;
 

@@ -1,6 +1,6 @@
 //! The condition of this host for its reports, and that of the members for operators (rule 24).
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use weir_coord::zookeeper::Notes;
 use weir_coord_core::{leader::MemberView, partitions::GateView};
@@ -9,6 +9,7 @@ use weir_model::{
     health::{HostHealth, ProcessHealth, boot_unix_ms},
 };
 use weir_proto::admin::v1::Ailment;
+use weir_system::unix_time;
 
 /// The change of the wall clock against the boot clock from which it is reported. An unchanged value is not sent.
 const MIN_CLOCK_STEP_MS: u64 = 100;
@@ -53,11 +54,7 @@ impl OwnHealth {
     /// Returns the condition, with the wall clock of this moment.
     pub(super) fn read(&mut self) -> HostHealth {
         let boot = |at: Nanos| Duration::from_nanos(at.0);
-        let (before, unix, after) = (
-            weir_loader::now(),
-            SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default(),
-            weir_loader::now(),
-        );
+        let (before, unix, after) = (weir_loader::now(), unix_time(), weir_loader::now());
         let read = boot_unix_ms(unix, boot(after));
         let is_interrupted = after - before > Duration::from_millis(MIN_CLOCK_STEP_MS);
         if !is_interrupted

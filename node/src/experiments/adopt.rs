@@ -1,7 +1,6 @@
 //! The adoption of an arm as the policy.
 
 use tonic::{Request, Status};
-use weir_console::in_background;
 use weir_coord::zookeeper::PolicyError;
 use weir_experiment_host::commands::arm_to_adopt;
 use weir_language::experiment::{Documents, Standing};
@@ -10,6 +9,7 @@ use weir_model::{
     experiment::{Phase, Record},
 };
 use weir_proto::admin::v1::{self, admin_server::Admin as _};
+use weir_system::in_background;
 
 use super::follow::settled;
 use super::records::{find, status};

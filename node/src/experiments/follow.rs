@@ -7,7 +7,6 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::{task::JoinHandle, time::sleep};
 use tracing::{debug, warn};
-use weir_console::in_background;
 use weir_coord::zookeeper::{
     Author, InForce, Origin, PolicyError, Publication, RECORD_BYTES_MAX, RequestsStore,
     ZooKeeperHandle,
@@ -20,6 +19,7 @@ use weir_model::{
     PolicyDocument, PolicyVersion,
     experiment::{End, Phase, Record},
 };
+use weir_system::in_background;
 
 use crate::requests::{DocumentWatch, LocalCopy, RecordsWatch};
 

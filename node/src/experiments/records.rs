@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 use tonic::Status;
-use weir_console::in_background;
 use weir_coord::zookeeper::{PolicyError, RequestsStore};
 use weir_experiment_host::commands;
 use weir_language::experiment::with_arms;
 use weir_model::experiment::Record;
+use weir_system::in_background;
 
 use crate::rpc::versions::policy_status;
 

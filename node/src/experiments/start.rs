@@ -2,7 +2,6 @@
 
 use tonic::Status;
 use tracing::info;
-use weir_console::in_background;
 use weir_coord::zookeeper::{InForce, PolicyError, RECORD_BYTES_MAX};
 use weir_experiment_host::commands;
 use weir_language::experiment::{self, Documents, with_arms};
@@ -11,6 +10,7 @@ use weir_model::{
     experiment::{ADDRESS_KEY, Experiment, Record, Start, Unit},
 };
 use weir_proto::{admin::v1, gate::v1::FiguresQuestion};
+use weir_system::in_background;
 
 use super::{follow::settled, records::status};
 use crate::{

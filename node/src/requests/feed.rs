@@ -5,13 +5,14 @@ use std::{mem, sync::Arc};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
-use weir_coord::zookeeper::table::{Row, SHARDS, Shard, Snapshot, in_background};
+use weir_coord::zookeeper::table::{Row, SHARDS, Shard, Snapshot};
 use weir_language::json_lines;
 use weir_model::requests::Override;
 use weir_proto::gate::v1::{
     BanReceipt, ConfirmBansReply, FeedDocument, FeedRequest, FeedShard, FeedUpdate,
     feed_server::{Feed, FeedServer},
 };
+use weir_system::in_background;
 
 use super::{copy::LocalCopy, old_gates::OldGates};
 use crate::bans::{BanFeed, Bans};

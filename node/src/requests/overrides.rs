@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use tonic::Status;
 use tracing::info;
 use weir_console::{Filter, Listing};
-use weir_coord::zookeeper::table::{Change, Freshness, Outcome, Snapshot, unix_ms};
+use weir_coord::zookeeper::table::{Change, Freshness, Outcome, Snapshot};
 use weir_language::{
     Diagnostic,
     requests::{Catalog, Edit},
@@ -16,6 +16,7 @@ use weir_model::{
     requests::{Override, Requests},
 };
 use weir_proto::admin::v1;
+use weir_system::unix_ms;
 
 use super::{copy::LocalCopy, versions::status};
 
@@ -96,7 +97,7 @@ impl LocalCopy {
     pub(crate) async fn listing_of_overrides(&self, filter: Filter) -> Listing<OverrideReport> {
         let copy = self.overrides.borrow().clone();
         let document = self.document.borrow().clone();
-        weir_console::in_background(move || {
+        weir_system::in_background(move || {
             let requests = document.as_ref().map(|document| &document.requests);
             let mut listing = Listing::of_overrides(copy.rows(unix_ms()), requests, &filter);
             listing.is_stale = copy.freshness != Freshness::Current || copy.unreadable > 0;

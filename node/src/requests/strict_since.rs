@@ -1,6 +1,6 @@
 //! The time since which strict limits need their counters. The leader forgets no host that may have such counters.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use tokio::{sync::watch, time::sleep};
 use weir_coord_core::partitions::StrictSince;
@@ -8,6 +8,7 @@ use weir_model::{
     experiment::{Record, Section},
     requests::Requests,
 };
+use weir_system::unix_time;
 
 use super::copy::LocalCopy;
 
@@ -26,7 +27,7 @@ pub async fn follow_strict_since(mut copy: LocalCopy, times: watch::Sender<Stric
             && records.is_some_and(|records| !records.iter().any(changes_request_limits));
         let text = copy.texts.borrow_and_update().clone();
         let document = copy.document.borrow_and_update().clone();
-        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let now = unix_time();
         times.send_replace(match (text, document) {
             (None, _) if is_whole => StrictSince::NO_STRICT_LIMIT,
             (Some(text), Some(document)) if is_whole && document.stored == text => {

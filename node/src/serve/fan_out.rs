@@ -5,12 +5,12 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use tokio::{task::JoinSet, time::timeout};
 use tonic::{Request, Status};
-use weir_console::in_background;
 use weir_coord::grpc::Security;
 use weir_proto::{
     admin::v1::{self, admin_server::Admin as _},
     gate::v1::{GateQuestion, GateReply, gate_question::Kind},
 };
+use weir_system::in_background;
 
 use super::admin::{AdminService, questions_of};
 use crate::rpc::permission::forwarded_request;

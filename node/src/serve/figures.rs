@@ -1,11 +1,11 @@
 //! Collects the figures of the fleet's gates from the nodes beside them.
 
 use tonic::{Code, Request, Status};
-use weir_console::in_background;
 use weir_proto::{
     admin::v1::{self, admin_server::Admin as _},
     gate::v1::{FiguresQuestion, gate_question::Kind},
 };
+use weir_system::in_background;
 use weir_traffic::figures::{Figures, Gate};
 
 use super::{

@@ -3,7 +3,7 @@
 use serde::Serialize;
 use tokio::task::JoinSet;
 use tonic::{Code, Request, Response, Status};
-use weir_console::{Recorder, in_background};
+use weir_console::Recorder;
 use weir_coord::grpc::Security;
 use weir_proto::{
     MAX_MESSAGE_BYTES,
@@ -14,6 +14,7 @@ use weir_proto::{
         questions_server::{Questions, QuestionsServer},
     },
 };
+use weir_system::in_background;
 use weir_tls::Role;
 
 use super::{

@@ -2,8 +2,7 @@
 
 use std::{env, fmt};
 
-use sd_notify::NotifyState;
-use tracing::warn;
+use weir_system::systemd::Systemd;
 
 /// The context of an error that every further start would repeat, such as a file that is missing.
 #[derive(Debug)]
@@ -18,12 +17,10 @@ impl fmt::Display for NeedsOperator {
 /// Returns true if systemd has started the daemon, and should not start it again after this error.
 #[must_use]
 pub fn prevents_restart(error: &anyhow::Error) -> bool {
-    error.is::<NeedsOperator>() && env::var_os("NOTIFY_SOCKET").is_some()
+    error.is::<NeedsOperator>() && env::var_os(Systemd::VARIABLE).is_some()
 }
 
 /// Lets `systemctl start` return.
 pub(super) fn notify_ready() {
-    if let Err(error) = sd_notify::notify(&[NotifyState::Ready]) {
-        warn!(%error, "cannot notify systemd");
-    }
+    Systemd(env::var(Systemd::VARIABLE).ok()).notify("READY=1");
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use weir_model::{PolicyVersion, requests::ApiKey};
 use weir_proto::backup::groups;
+use weir_system::in_background;
 use zookeeper_client::{Client, MultiWriter};
 
 use super::plan::{Activation, ExperimentsPlan, Plan};
@@ -15,7 +16,6 @@ use crate::zookeeper::{
     policy::{self, PolicyError, json, unread},
     requests::{KeySet, RequestsStore, contended},
     restore::{add_skips, next_number},
-    table::in_background,
 };
 
 impl RequestsStore {

@@ -4,13 +4,12 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use futures::future::try_join_all;
 use tokio::sync::watch;
+use weir_system::{in_background, unix_ms};
 use zookeeper_client::{Client, Error, Stat};
 
 use super::{
-    in_background,
     rows::{Row, SHARDS, Shard, Unreadable, shard_path},
     snapshot::Snapshot,
-    unix_ms,
 };
 use crate::zookeeper::{
     outcome::explain,

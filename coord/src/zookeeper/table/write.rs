@@ -8,13 +8,13 @@ use std::{
 use futures::future::join_all;
 use thiserror::Error;
 use tokio::sync::{Mutex, mpsc, oneshot};
+use weir_system::{in_background, unix_ms};
 use zookeeper_client::{Error, MultiWriteResult};
 
 use super::{
-    RowClock, in_background,
+    RowClock,
     replica::{Replica, SHARDS_PER_ROUND, State, Znode},
     rows::{Change, Outcome, Row, Shard, shard_path},
-    unix_ms,
 };
 use crate::zookeeper::{
     outcome::{Failure, explain},

@@ -13,11 +13,9 @@ use weir_proto::{
     admin::v1::{self, r#override::Setting},
     gate::v1::{CustomerQuestion, gate_question::Kind},
 };
+use weir_system::unix_ms;
 
-use super::{
-    store::{Store, now_ms},
-    text,
-};
+use super::{store::Store, text};
 use crate::{
     author::author,
     cli::{Cli, CustomerCommand, Customers, SetOverrides, UnsetOverrides},
@@ -64,7 +62,7 @@ fn to_set(arguments: &SetOverrides) -> v1::SetOverridesRequest {
         .chain(limits.map(|(name, numbers)| Setting::Limit(v1::LimitOverride { name, numbers })));
     let ends_at_ms = arguments
         .lifetime
-        .map(|time| now_ms().saturating_add(millis(time)));
+        .map(|time| unix_ms().saturating_add(millis(time)));
     let overrides = settings.map(|setting| v1::Override {
         customer: arguments.customer.clone(),
         setting: Some(setting),

@@ -1,6 +1,6 @@
 //! The place of the overrides: a fleet, or a file.
 
-use std::{path::Path, time::UNIX_EPOCH};
+use std::path::Path;
 
 use anyhow::anyhow;
 use tokio::time::timeout;
@@ -8,8 +8,9 @@ use weir_language::{
     Diagnostic,
     requests::{Catalog, Edit},
 };
-use weir_model::{requests::Override, time::millis};
+use weir_model::requests::Override;
 use weir_proto::admin::v1;
+use weir_system::unix_ms;
 
 use crate::{
     cli::Cli,
@@ -73,10 +74,6 @@ impl Store<'_> {
     }
 }
 
-pub(super) fn now_ms() -> u64 {
-    millis(UNIX_EPOCH.elapsed().unwrap_or_default())
-}
-
 async fn list_fleet(cli: &Cli) -> anyhow::Result<v1::OverridesReply> {
     let mut client =
         client::connect_to_requests(&cli.address, &cli.certificates, cli.timeout).await?;
@@ -115,7 +112,7 @@ fn edit_file(
                 .cloned()
                 .collect()
         };
-        let mut edit = Edit::new(&catalog, &of_customer, now_ms());
+        let mut edit = Edit::new(&catalog, &of_customer, unix_ms());
         let changed = fill(&mut edit).map_err(|problem| anyhow!(problem))?;
         let warnings = edit
             .finish(stored.len(), keys.iter())
@@ -129,7 +126,7 @@ fn edit_file(
 
 /// Sorts overrides, and drops those that are replaced or have ended.
 fn keep_effective(overrides: &mut Vec<Override>) {
-    let now_ms = now_ms();
+    let now_ms = unix_ms();
     Override::sort(overrides);
     overrides.retain(|one| one.lasts_at(now_ms));
 }

@@ -3,8 +3,8 @@
 use weir_model::customer_report::{
     CustomerReport, LimitUse, NumbersSource, OverrideReport, PlanSource,
 };
+use weir_system::unix_ms;
 
-use super::store::now_ms;
 use crate::{
     number::{grouped, span},
     table::{Align, Cell, Table, Tone, output_has_colour, printable},
@@ -156,7 +156,7 @@ fn setting(one: &OverrideReport) -> String {
 }
 
 fn time_left(one: &OverrideReport) -> Option<String> {
-    Some(span(one.ends_at_ms?.saturating_sub(now_ms())))
+    Some(span(one.ends_at_ms?.saturating_sub(unix_ms())))
 }
 
 fn time_left_after_comma(one: &OverrideReport) -> String {

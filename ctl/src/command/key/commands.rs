@@ -1,14 +1,12 @@
 //! `weir key add`, `list` and `revoke`. Only the hash of a key leaves this process.
 
-use std::{
-    process::ExitCode,
-    time::{Duration, UNIX_EPOCH},
-};
+use std::{process::ExitCode, time::Duration};
 
 use anyhow::ensure;
 use serde::Serialize;
 use weir_model::requests::ApiKey;
 use weir_proto::admin::v1::ListKeysRequest;
+use weir_system::unix_time;
 
 use super::{
     secret::{self, PREFIX, hash},
@@ -75,7 +73,7 @@ fn add(cli: &Cli, store: &Store<'_>, arguments: &AddKey) -> anyhow::Result<()> {
     } else {
         secret::generate()?
     };
-    let now_seconds = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+    let now_seconds = unix_time().as_secs();
     let scopes = arguments
         .scopes
         .iter()
@@ -174,7 +172,7 @@ fn list(cli: &Cli, store: &Store<'_>) -> anyhow::Result<()> {
 
 /// Formats the end of a key: `in 89 days`, or `expired`.
 fn expiry(at_seconds: u64) -> String {
-    let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+    let now = unix_time();
     match Duration::from_secs(at_seconds).checked_sub(now) {
         Some(left) => format!(
             "in {}",

@@ -1,8 +1,9 @@
 //! The check of a token against one `[[auth]]` entry.
 
-use std::{collections::BTreeSet, sync::Arc, time::UNIX_EPOCH};
+use std::{collections::BTreeSet, sync::Arc};
 
 use weir_model::requests::{Jwt, Tenants};
+use weir_system::unix_time;
 
 use super::{
     claims::Claims,
@@ -76,7 +77,7 @@ impl Verifier {
         // Claims are checked first: that is cheap, and tokens of other issuers cause no fetch.
         let issuer = self.issuer_of(claims).ok_or(TokenError::OtherIssuer)?;
         claims.check_audience(&self.rules)?;
-        claims.check_time(UNIX_EPOCH.elapsed().unwrap_or_default())?;
+        claims.check_time(unix_time())?;
         let tenant = claims
             .text("tid")
             .filter(|_| !matches!(issuer.tenant, Tenant::Ignored));

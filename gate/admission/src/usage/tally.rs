@@ -7,10 +7,11 @@ use std::{
         Mutex, MutexGuard, PoisonError,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
-    time::{Duration, UNIX_EPOCH},
+    time::Duration,
 };
 
 use weir_model::usage::Sums;
+use weir_system::unix_time;
 
 /// The length of an interval. It divides a day, so no interval lies in two months.
 const INTERVAL_S: u64 = 10;
@@ -82,7 +83,7 @@ impl Tallies {
 
 /// Returns the start of the present interval in seconds since 1970, and the time until its end.
 pub(super) fn present_interval() -> (u64, Duration) {
-    let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+    let now = unix_time();
     let start = now.as_secs() - now.as_secs() % INTERVAL_S;
     (
         start,

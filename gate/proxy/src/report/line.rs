@@ -1,14 +1,11 @@
 //! One line of the access log: a JSON object.
 
-use std::{
-    cell::RefCell,
-    net::IpAddr,
-    time::{Duration, SystemTime},
-};
+use std::{cell::RefCell, net::IpAddr, time::Duration};
 
 use serde::Serialize;
 use weir_fields::text::{Append as _, append_json, append_json_value};
 use weir_model::time::Utc;
+use weir_system::unix_time;
 
 /// Room for a common line.
 const EXPECTED_BYTES: usize = 384;
@@ -23,7 +20,7 @@ pub(crate) struct Line(String);
 impl Line {
     /// Begins the line of a request that arrives now.
     pub(crate) fn begin() -> Self {
-        Self::at(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default())
+        Self::at(unix_time())
     }
 
     fn at(unix: Duration) -> Self {

@@ -7,7 +7,7 @@ use std::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
-    time::{Duration, Instant, SystemTime},
+    time::{Duration, Instant},
 };
 
 use tokio::{sync::oneshot, time::timeout};
@@ -15,6 +15,7 @@ use weir_gate_core::throttle::{
     self as pure, Arrival, Completion, Ended, Fleet, Reason, Request, Ticket,
 };
 use weir_model::requests::Priority;
+use weir_system::unix_time;
 
 use super::report::{Explanation, Snapshot};
 
@@ -209,7 +210,7 @@ impl Throttle {
 }
 
 fn hour() -> u64 {
-    let unix = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    let unix = unix_time();
     unix.as_secs() / HOUR_SECONDS
 }
 

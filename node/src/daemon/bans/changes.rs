@@ -1,6 +1,6 @@
 //! The differences between the bans in force and those of the kernel, with their ends on the boot clock.
 
-use std::{sync::Arc, time::Duration, time::SystemTime};
+use std::{sync::Arc, time::Duration};
 
 use tracing::warn;
 use weir_coord::zookeeper::{
@@ -8,6 +8,7 @@ use weir_coord::zookeeper::{
     table::{MAX_ROWS_PER_SHARD, Row as _, SHARDS},
 };
 use weir_model::{Nanos, prefix::Prefix, time::millis};
+use weir_system::unix_time;
 
 use crate::bans::{BannedPrefixes, InForce};
 
@@ -28,7 +29,7 @@ impl Clocks {
     /// Reads the wall clock first, so that an interruption makes no ban end early.
     pub(super) fn read() -> Self {
         Self {
-            wall: SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default(),
+            wall: unix_time(),
             boot: weir_loader::now(),
         }
     }

@@ -1,7 +1,8 @@
 //! The node's metrics about bans.
 
-use weir_coord::zookeeper::table::{Freshness, unix_ms};
+use weir_coord::zookeeper::table::Freshness;
 use weir_model::exposition::{Exposition, Kind};
+use weir_system::unix_ms;
 
 use super::by_limits::LimitBanCounts;
 use crate::bans::InForce;

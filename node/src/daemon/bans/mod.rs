@@ -11,10 +11,10 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 use tracing::{error, info};
-use weir_coord::zookeeper::table::unix_ms;
 use weir_loader::Dataplane;
 use weir_model::{Nanos, PolicyDocument, ban::client_prefix, prefix::Prefix, time::millis};
 use weir_proto::admin::v1;
+use weir_system::unix_ms;
 
 pub(super) use metrics::BanMetrics;
 

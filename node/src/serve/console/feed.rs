@@ -7,7 +7,7 @@ use std::{
     collections::{BTreeMap, VecDeque},
     convert::Infallible,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::Duration,
 };
 
 use axum::body::Bytes;
@@ -20,6 +20,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Request;
 use weir_console::UPDATE_PERIOD;
 use weir_proto::admin::v1::{self, admin_server::Admin as _};
+use weir_system::unix_ms;
 
 use super::{
     snapshot::{PageSnapshot, rates},
@@ -192,8 +193,7 @@ impl StreamHistory {
 
 /// Returns the wall clock's seconds, for the axis of a chart.
 fn seconds() -> f64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.map_or(0.0, |since| since.as_millis() as f64 / 1e3)
+    unix_ms() as f64 / 1e3
 }
 
 /// Formats a server-sent event, <https://html.spec.whatwg.org/multipage/server-sent-events.html>. JSON text has

@@ -1,12 +1,13 @@
 //! The fleet as the source of the console's data.
 
 use tonic::{Request, Status};
-use weir_console::{Differences, Document, Filter, Listing, Recorder, Source, in_background};
+use weir_console::{Differences, Document, Filter, Listing, Recorder, Source};
 use weir_model::{Policy, PolicyVersion, customer_report::OverrideReport};
 use weir_proto::{
     admin::v1::{self, admin_server::Admin as _},
     gate::v1::FiguresQuestion,
 };
+use weir_system::in_background;
 use weir_traffic::{figures::Figures, history::Excerpt};
 
 use crate::{

@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 use weir_model::requests::ApiKey;
+use weir_system::in_background;
 
 pub(in crate::zookeeper) use directory::time_of_keys;
 pub use set::KeySet;
@@ -29,7 +30,6 @@ use crate::zookeeper::{
     leader_term::ANY_VERSION,
     path::API_KEYS,
     policy::{PolicyError, json, unread},
-    table::in_background,
 };
 use directory::{Directory, DirectoryRecord};
 use writes::{Wanted, Write};

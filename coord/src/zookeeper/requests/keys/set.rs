@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use futures::future::try_join_all;
 use weir_model::requests::ApiKey;
+use weir_system::in_background;
 use zookeeper_client::{Client, Stat};
 
 use super::{MAX_SINGLE_KEYS, directory::Directory};
@@ -12,7 +13,7 @@ use crate::zookeeper::{
     path::API_KEYS,
     policy::{PolicyError, unread},
     requests::{RequestsStore, Revision},
-    table::{Row, Shard, Snapshot, Unreadable, in_background, shard_path},
+    table::{Row, Shard, Snapshot, Unreadable, shard_path},
 };
 
 /// Number of znodes of the table that are read in one round trip.
