@@ -6,8 +6,8 @@
 mod latest;
 
 use std::{
-    fs::{self, File},
-    io::{self, Seek as _, Write as _},
+    fs::{self, File, OpenOptions},
+    io::{self, Write as _},
     os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
     path::Path,
     process,
@@ -61,14 +61,18 @@ pub fn replace_with(
     })
 }
 
-/// Like [`replace`], for content that `fill` writes in parts. The file ends where `fill` leaves its cursor.
+/// Like [`replace`], for content that `fill` writes in parts.
 ///
 /// # Errors
 ///
 /// The error of the file system or of `fill`.
 pub fn replace_by(path: &Path, fill: impl FnOnce(&File) -> io::Result<()>) -> io::Result<()> {
     let aside = path.with_added_extension(format!("{}.next", process::id()));
-    write(&aside, PRIVATE, fill)
+    // A killed process with the same number may have left a file of this name.
+    options(PRIVATE)
+        .truncate(true)
+        .open(&aside)
+        .and_then(|file| fill(&file).and_then(|()| file.sync_all()))
         .and_then(|()| put_in_place(&aside, path))
         .inspect_err(|_| drop(fs::remove_file(&aside)))
 }
@@ -113,7 +117,10 @@ pub fn create(path: &Path, bytes: &[u8]) -> io::Result<()> {
 ///
 /// The error of the file system.
 pub fn write_aside(aside: &Path, bytes: &[u8]) -> io::Result<()> {
-    write(aside, ORDINARY, |mut file| file.write_all(bytes))
+    let mut file = options(ORDINARY).open(aside)?;
+    file.write_all(bytes)?;
+    file.set_len(bytes.len() as u64)?;
+    file.sync_all()
 }
 
 /// The second half of [`replace`]: gives the file of [`write_aside`] its name, in the same directory.
@@ -144,19 +151,19 @@ fn sync_directory_of(path: &Path) -> io::Result<()> {
     File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
 }
 
-fn write(path: &Path, mode: u32, fill: impl FnOnce(&File) -> io::Result<()>) -> io::Result<()> {
+/// Returns the options that open a file, or create it with a mode.
+fn options(mode: u32) -> OpenOptions {
     let mut options = File::options();
-    options.read(true).write(true).create(true).truncate(false);
-    let mut file = options.mode(mode).open(path)?;
-    fill(&file)?;
-    let length = file.stream_position()?;
-    file.set_len(length)?;
-    file.sync_all()
+    options.read(true).write(true).create(true).mode(mode);
+    options
 }
 
 #[cfg(test)]
 mod tests {
-    use std::{os::unix::fs::MetadataExt as _, time::SystemTime};
+    use std::{
+        os::unix::fs::{FileExt as _, MetadataExt as _},
+        time::SystemTime,
+    };
 
     use super::*;
 
@@ -185,6 +192,16 @@ mod tests {
         fs::write(&paths[1], "in use").unwrap();
         remove_leftovers(directory.path());
         assert_eq!(paths.map(|path| path.exists()), [false, true, true, true]);
+    }
+
+    #[test]
+    fn a_replacement_has_all_that_was_written_and_nothing_of_a_leftover() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("counters");
+        let leftover = path.with_added_extension(format!("{}.next", process::id()));
+        fs::write(leftover, "a longer leftover").unwrap();
+        replace_by(&path, |file| file.write_all_at(b"new", 0)).unwrap();
+        assert_eq!(fs::read(&path).unwrap(), b"new");
     }
 
     #[test]

@@ -67,7 +67,6 @@ pub(super) fn write_file(
         file.write_all(&frame(&records, None, unix))?;
     }
     let length = file.stream_position()?;
-    // The position stays at the end, where `weir_durable` cuts the file.
     file.write_all_at(&start(length), 0)?;
     Ok(length)
 }
