@@ -3,6 +3,7 @@
 
 mod background;
 pub mod durable;
+pub mod follow;
 pub mod log_file;
 pub mod other_fleet;
 mod random;

@@ -2,13 +2,13 @@
 
 use std::{
     fmt, fs,
-    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, PoisonError},
-    time::{Duration, Instant, SystemTime},
+    time::{Duration, Instant},
 };
 
 use tracing::{info, warn};
+use weir_system::follow::{Follower, Stamp, Wait};
 
 use crate::{TlsError, ends::Ends};
 
@@ -29,21 +29,16 @@ pub struct WatchedFiles<T> {
 
 struct State<T> {
     current: Arc<T>,
-    seen: Vec<Option<Stamp>>,
+    follower: Follower<Stamps>,
     looked: Instant,
-    /// True if the files of `seen` could not be used. A remedy such as `chmod` leaves their stamps as they are.
+    /// True if the latest files could not be used. A remedy such as `chmod` leaves their stamps as they are.
     has_failed: bool,
     /// The ends of the certificates from which `current` was made.
     ends: Ends,
 }
 
-/// Properties that tell a file from its earlier version.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Stamp {
-    modified: Option<SystemTime>,
-    length: u64,
-    inode: u64,
-}
+/// The stamps of several files.
+pub(crate) type Stamps = Vec<Option<Stamp>>;
 
 impl<T> WatchedFiles<T> {
     /// Reads the first value.
@@ -55,12 +50,12 @@ impl<T> WatchedFiles<T> {
         files: Vec<PathBuf>,
         make: impl Fn(Option<&T>) -> Result<T, TlsError> + Send + Sync + 'static,
     ) -> Result<Self, TlsError> {
-        let seen = stamps(&files);
+        let follower = Follower::new(stamps(&files));
         let current = Arc::new(make(None)?);
         let looked = Instant::now();
         let state = Mutex::new(State {
             current,
-            seen,
+            follower,
             looked,
             has_failed: false,
             ends: Ends::default(),
@@ -114,10 +109,8 @@ impl<T> WatchedFiles<T> {
             return state.current.clone();
         }
         state.looked = now;
-        let seen = stamps(&self.files);
-        let has_changed = seen != state.seen;
+        let has_changed = state.follower.take_change(stamps(&self.files), Wait::Never);
         if has_changed || state.has_failed {
-            state.seen = seen;
             let files = self.files.iter().map(|file| file.display().to_string());
             let files = files.collect::<Vec<_>>().join(", ");
             let made = (self.make)(Some(&state.current));
@@ -155,15 +148,9 @@ impl<T> fmt::Debug for WatchedFiles<T> {
     }
 }
 
-pub(crate) fn stamps(files: &[PathBuf]) -> Vec<Option<Stamp>> {
-    let stamp = |path: &PathBuf| {
-        let found = fs::metadata(path).ok()?;
-        Some(Stamp {
-            modified: found.modified().ok(),
-            length: found.len(),
-            inode: found.ino(),
-        })
-    };
+/// Returns stamps for which another owner or mode is no rotation.
+pub(crate) fn stamps(files: &[PathBuf]) -> Stamps {
+    let stamp = |path| Stamp::of(path).map(Stamp::ignoring_permissions);
     files.iter().map(stamp).collect()
 }
 

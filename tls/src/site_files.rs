@@ -11,7 +11,7 @@ use rustls::{crypto::aws_lc_rs, sign::CertifiedKey};
 use crate::{
     error::TlsError,
     pem::{certificates, key},
-    rotation::{Stamp, stamps},
+    rotation::{Stamps, stamps},
 };
 
 const CERTBOT_CHAIN: &str = "fullchain.pem";
@@ -83,7 +83,7 @@ impl SiteFiles {
         }
     }
 
-    pub(crate) fn stamps(&self) -> Vec<Option<Stamp>> {
+    pub(crate) fn stamps(&self) -> Stamps {
         stamps(&[self.certificate.clone(), self.key.clone()])
     }
 

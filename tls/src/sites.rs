@@ -16,12 +16,13 @@ use rustls::{
 use tokio_rustls::TlsAcceptor;
 use tracing::{info, warn};
 use webpki::EndEntityCert;
+use weir_system::follow::{Follower, Wait};
 
 use crate::{
     credentials::{ALPN, ALPN_HTTP},
     ends::{self, Ends},
     error::TlsError,
-    rotation::Stamp,
+    rotation::Stamps,
     site_files::SiteFiles,
     subject::{end_s, expiry},
 };
@@ -41,7 +42,7 @@ type Index = BTreeMap<String, Arc<CertifiedKey>>;
 
 #[derive(Debug, Default)]
 struct Pair {
-    seen: Vec<Option<Stamp>>,
+    follower: Follower<Stamps>,
     /// True if the last read failed in a way that a change of rights can repair.
     is_unreadable: bool,
     /// The last content in which certificate and key matched.
@@ -51,12 +52,10 @@ struct Pair {
 impl Pair {
     /// Reads the files if they may have changed. Returns true for new content, and each error once.
     fn update(&mut self, files: &SiteFiles) -> Result<bool, TlsError> {
-        let seen = files.stamps();
-        let is_changed = seen != self.seen;
+        let is_changed = self.follower.take_change(files.stamps(), Wait::Never);
         if !is_changed && !self.is_unreadable {
             return Ok(false);
         }
-        self.seen = seen;
         let read = files.read();
         self.is_unreadable = matches!(read, Err(TlsError::Unreadable { .. }));
         match read {

@@ -1,5 +1,5 @@
-//! Loads the files again when they change. Polling works on every file system, and through the links
-//! that Kubernetes swaps.
+//! Loads the files again when they change. It compares their stamps before and after it reads them, since
+//! the files of one version must belong together.
 
 use std::{fs, path::PathBuf, sync::Arc, thread, time::Duration};
 

@@ -1,15 +1,14 @@
 //! The API keys and the overrides of a gate without a node: the files that `weir key --file` and
 //! `weir customer --file` write beside the requests file.
 
-use std::{
-    convert::Infallible, fs, io, os::unix::fs::MetadataExt as _, path::Path, time::Duration,
-};
+use std::{convert::Infallible, fs, io, path::Path, time::Duration};
 
 use tokio::{task::spawn_blocking, time::sleep};
 use tracing::{error, info, warn};
 use weir_admission::Admission;
 use weir_language::{decoded, json_lines};
 use weir_model::requests::{ApiKey, Override};
+use weir_system::follow::{Follower, Stamp, Wait};
 
 /// Time between two looks at the file.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -53,18 +52,14 @@ impl<T: json_lines::Record> RecordsFile<T> {
         requests: &Path,
         admission: Admission,
     ) -> impl Future<Output = Infallible> + use<T> {
-        let stamp = |path: &Path| {
-            let found = fs::metadata(path).ok()?;
-            Some((found.ino(), found.len(), found.ctime(), found.ctime_nsec()))
-        };
         let path = requests.with_extension(self.extension);
-        let mut last = stamp(&path);
+        let mut follower = Follower::new(Stamp::of(&path));
         self.load(&path, &admission);
         async move {
             loop {
                 sleep(POLL_INTERVAL).await;
-                let now = stamp(&path);
-                if std::mem::replace(&mut last, now) != now {
+                let now = Stamp::of(&path);
+                if follower.take_change(now, Wait::Never) {
                     if now.is_none() {
                         warn!(file = %path.display(), "the file is gone, and with it all {}", self.content);
                     }

@@ -1,9 +1,6 @@
-//! The requests file of a gate without a fleet. Polling works on every file system, and through the links
-//! that Kubernetes swaps.
+//! The requests file of a gate without a fleet.
 
 use std::{
-    fs,
-    os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     thread,
     time::Duration,
@@ -14,22 +11,19 @@ use weir_console::Differences;
 use weir_language::requests::{self, Scope};
 use weir_model::requests::Requests;
 use weir_proxy::Gateway;
+use weir_system::follow::{Follower, Stamp, Wait};
 
 use super::system::read_checked;
 use crate::versions::Versions;
 
-/// Time between two looks at the file. A change counts when the next look finds no further one, so that a
-/// half-written file is not read.
+/// Time between two looks at the file.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-/// Properties that change with a file's content; `None` if it is missing.
-type Stamp = Option<(u64, u64, i64, i64)>;
 
 /// A file with its last valid content.
 pub(super) struct RequestsFile {
     pub path: PathBuf,
     scope: Scope,
-    stamp: Stamp,
+    follower: Follower,
     requests: Requests,
     text: String,
 }
@@ -43,7 +37,7 @@ impl RequestsFile {
             requests::check(read, scope)
         };
         Some(Self {
-            stamp: stamp(&path),
+            follower: Follower::new(Stamp::of(&path)),
             requests: read_checked(&path, check, problems)?,
             text,
             path,
@@ -65,15 +59,12 @@ impl RequestsFile {
         gateway.set_policy(1, self.requests, self.text);
         thread::spawn(move || {
             note_version(&Requests::default(), &gateway, &versions);
-            let (mut read, mut last) = (self.stamp, self.stamp);
+            let mut follower = self.follower;
             loop {
                 thread::sleep(POLL_INTERVAL);
-                let now = stamp(&self.path);
-                if now == last && now != read {
-                    read = now;
+                if follower.take_change(Stamp::of(&self.path), Wait::UntilSettled) {
                     load(&self.path, self.scope, &gateway, &versions);
                 }
-                last = now;
             }
         });
     }
@@ -105,9 +96,4 @@ fn note_version(before: &Requests, gateway: &Gateway, versions: &Versions) {
             Differences::of_requests(before, &document.requests),
         );
     }
-}
-
-fn stamp(path: &Path) -> Stamp {
-    let found = fs::metadata(path).ok()?;
-    Some((found.ino(), found.len(), found.ctime(), found.ctime_nsec()))
 }

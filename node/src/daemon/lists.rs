@@ -19,10 +19,13 @@ use tracing::{error, info, warn};
 use weir_language::prefix_list;
 use weir_loader::DataplaneError;
 use weir_model::{LimitId, Policy, message::ListReport, prefix::Prefix};
-use weir_system::durable;
+use weir_system::{
+    durable,
+    follow::{Follower, Stamp},
+};
 
-use file::{CheckRequest, CheckResult, Content, Stamp, copy, next, read, stamp};
-pub(crate) use file::{read_list, stamp as file_stamp};
+pub(crate) use file::read_list;
+use file::{CheckRequest, CheckResult, Content, copy, next, read};
 
 /// The lists of all policies that this daemon has enforced.
 #[derive(Debug)]
@@ -47,12 +50,7 @@ struct List {
     former: Option<Content>,
     /// True until the kernel has accepted the list's first content.
     is_first: bool,
-    /// The metadata of the file when it was last read.
-    read: Stamp,
-    /// The metadata at the latest check. The file is read once it has stopped changing.
-    seen: Stamp,
-    /// Number of checks in a row that found a change but did not read the file.
-    postponed: u32,
+    follower: Follower,
     /// The time at which to read the file although it has not changed.
     due: Option<Instant>,
     /// The reason why the file's content is not in force; empty if it is.
@@ -134,28 +132,32 @@ impl Lists {
             let list = match self.last_good_copy(path) {
                 Some(content) => List {
                     due: Some(Instant::now()),
-                    ..List::new(content, None)
+                    ..List::new(content, Follower::default())
                 },
-                None => self.first_read(path, stamp(path), read(path, &self.copy_of(path))),
+                None => self.first_read(
+                    path,
+                    Follower::new(Stamp::of(path)),
+                    read(path, &self.copy_of(path)),
+                ),
             };
             self.known.insert(path.to_owned(), list);
         }
         &self.known[path].content.prefixes
     }
 
-    fn first_read(&self, path: &str, stamp: Stamp, read: Result<Content, String>) -> List {
+    fn first_read(&self, path: &str, follower: Follower, read: Result<Content, String>) -> List {
         let kept = self.last_good_copy(path);
         match read {
             Ok(content) => List {
                 is_first: kept.is_none(),
                 former: kept,
-                ..List::new(content, stamp)
+                ..List::new(content, follower)
             },
             Err(fault) => {
                 error!(path, %fault, kept = kept.is_some(), "this list cannot be used; keeping the last good copy");
                 List {
                     fault,
-                    ..List::new(kept.unwrap_or_default(), stamp)
+                    ..List::new(kept.unwrap_or_default(), follower)
                 }
             }
         }
@@ -218,18 +220,14 @@ impl Lists {
             Some(CheckRequest {
                 path: (*path).to_owned(),
                 copy: self.copy_of(path),
-                read: list.read,
-                seen: list.seen,
-                postponed: list.postponed,
+                follower: list.follower.clone(),
                 is_due: list.due.is_some_and(|due| due <= now),
             })
         });
         let awaited = self.awaited.iter().map(|path| CheckRequest {
             path: path.clone(),
             copy: self.copy_of(path),
-            read: None,
-            seen: None,
-            postponed: 0,
+            follower: Follower::default(),
             is_due: true,
         });
         let requests: Vec<CheckRequest> = known.chain(awaited).collect();
@@ -255,26 +253,26 @@ impl Lists {
         }
     }
 
-    fn process_result(&mut self, CheckResult { path, stamp, read }: CheckResult) {
+    fn process_result(
+        &mut self,
+        CheckResult {
+            path,
+            follower,
+            read,
+        }: CheckResult,
+    ) {
         self.awaited.remove(&path);
         let Some(list) = self.known.get_mut(&path) else {
             if let Some(read) = read {
-                let list = self.first_read(&path, stamp, read);
+                let list = self.first_read(&path, follower, read);
                 self.known.insert(path, list);
             }
             return;
         };
-        list.seen = stamp;
+        list.follower = follower;
         let Some(read) = read else {
-            list.postponed = if stamp == list.read {
-                0
-            } else {
-                list.postponed + 1
-            };
             return;
         };
-        list.postponed = 0;
-        list.read = stamp;
         list.due = None;
         match read {
             Ok(content) => {
@@ -361,14 +359,12 @@ fn listed_paths(policy: &Policy) -> impl Iterator<Item = &str> {
 }
 
 impl List {
-    fn new(content: Content, read: Stamp) -> Self {
+    fn new(content: Content, follower: Follower) -> Self {
         Self {
             content,
             former: None,
             is_first: false,
-            read,
-            seen: read,
-            postponed: 0,
+            follower,
             due: None,
             fault: String::new(),
             named: Instant::now(),

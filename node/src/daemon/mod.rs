@@ -57,7 +57,7 @@ use weir_proto::admin::v1;
 
 pub use coordination::Coordination;
 pub use enforcement::Enforcement;
-pub(crate) use lists::{file_stamp, read_list};
+pub(crate) use lists::read_list;
 pub use state_file::{StateFile, StateFileError};
 pub use ticks::Ticks;
 pub use view::NodeInfo;

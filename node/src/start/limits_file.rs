@@ -1,8 +1,7 @@
 //! The limits file of `weir-node run`, which is followed from version 2 on.
 //!
 //! The file may be readable only by root. So the parent process reads it, and passes each new text to the daemon,
-//! which checks and applies it. The daemon tries a refused text again when one of its lists changes. Polling works on
-//! every file system, and with editors that replace the file.
+//! which checks and applies it. The daemon tries a refused text again when one of its lists changes.
 
 use std::{
     fs,
@@ -19,18 +18,18 @@ use tokio::sync::oneshot;
 use tracing::{error, info};
 use weir_language::{Draft, Scope, Severity};
 use weir_proto::admin::v1;
+use weir_system::follow::{Follower, Stamp, Wait};
 
 use super::signals::Hangup;
 use crate::{
-    daemon::{file_stamp, read_list},
+    daemon::read_list,
     logs,
     rpc::{DaemonRequest, Reply, RequestSender},
 };
 
 /// The first version of the limits file with which the command follows its file.
 const FOLLOWED_VERSION: u64 = 2;
-/// Time between two looks at the file. A change counts when the next look finds no further one, so that a
-/// half-written file is not read.
+/// Time between two looks at the file.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A limits file without errors.
@@ -96,21 +95,24 @@ impl LimitsFile {
     }
 
     fn follow(&mut self, daemon: &UnixStream, reloads: &mpsc::Receiver<()>) {
-        let (mut read, mut seen) = (None, None);
+        let mut follower = Follower::default();
         loop {
             let is_forced = match reloads.recv_timeout(POLL_INTERVAL) {
                 Ok(()) => true,
                 Err(RecvTimeoutError::Timeout) => false,
                 Err(RecvTimeoutError::Disconnected) => return,
             };
-            let now = Some(file_stamp(&self.path));
-            if is_forced || (now == seen && now != read) {
-                read = now;
-                if let Err(error) = self.send(daemon, is_forced) {
-                    report_failure(&self.path, &error);
-                }
+            let wait = if is_forced {
+                Wait::Never
+            } else {
+                Wait::UntilSettled
+            };
+            let has_changed = follower.take_change(Stamp::of(&self.path), wait);
+            if (has_changed || is_forced)
+                && let Err(error) = self.send(daemon, is_forced)
+            {
+                report_failure(&self.path, &error);
             }
-            seen = now;
         }
     }
 
@@ -152,8 +154,8 @@ fn apply_each(
     let mut text = texts.recv().ok()?;
     loop {
         let lists = Scope::OneHost.draft(&text).outcome.lists;
-        let stamps = || Vec::from_iter(lists.iter().map(|list| file_stamp(&list.path)));
-        let read = stamps();
+        let stamps = || Vec::from_iter(lists.iter().map(|list| Stamp::of(&list.path)));
+        let mut follower = Follower::new(stamps());
         match apply(path, text.clone(), request_sender) {
             Ok(version) => {
                 info!(
@@ -165,18 +167,15 @@ fn apply_each(
             }
             Err(error) => report_failure(path, &error),
         }
-        let mut seen = read.clone();
         text = loop {
             match texts.recv_timeout(POLL_INTERVAL) {
                 Ok(next) => break next,
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return None,
             }
-            let now = stamps();
-            if now == seen && now != read {
+            if follower.take_change(stamps(), Wait::UntilSettled) {
                 break text;
             }
-            seen = now;
         };
     }
 }

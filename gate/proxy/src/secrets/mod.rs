@@ -12,6 +12,7 @@ use std::{
 use arc_swap::ArcSwapOption;
 use tracing::{error, info};
 use weir_admission::in_use::InUse;
+use weir_system::follow::{Follower, Wait};
 
 use self::file::SecretText;
 
@@ -70,8 +71,8 @@ impl Secrets {
 pub(crate) struct Secret {
     pub(crate) name: String,
     text: ArcSwapOption<SecretText>,
-    /// The error of the last reading, if that has failed.
-    failure: Mutex<Option<String>>,
+    /// Compares the content or the error, since a mounted store of secrets need not change any metadata.
+    follower: Mutex<Follower<Result<Arc<SecretText>, String>>>,
 }
 
 impl Secret {
@@ -79,7 +80,7 @@ impl Secret {
         Self {
             name: name.to_owned(),
             text: ArcSwapOption::empty(),
-            failure: Mutex::default(),
+            follower: Mutex::default(),
         }
     }
 
@@ -90,25 +91,21 @@ impl Secret {
 
     /// Reads the file. The value outlasts one failure, since a file is empty or missing while it is replaced.
     fn refresh(&self, directory: Option<&Path>) {
-        let mut failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
-        let before = failure.take();
-        match file::read(directory, &self.name) {
-            Ok(text) if self.text().as_deref() == Some(&text) => {}
-            Ok(text) => {
-                self.text.store(Some(Arc::new(text)));
-                info!(name = self.name, "read a new value of a secret");
-            }
-            Err(error) => {
-                *failure = Some(error.to_string());
-                let is_news = match self.text() {
-                    Some(_) => before.is_some(),
-                    None => before != *failure,
-                };
-                if is_news {
-                    self.text.store(None);
-                    error!("{error}; its routes respond with 503");
-                }
-            }
+        let mut follower = self.follower.lock().unwrap_or_else(PoisonError::into_inner);
+        let found = file::read(directory, &self.name)
+            .map(Arc::new)
+            .map_err(|error| error.to_string());
+        let wait = match (&found, self.text()) {
+            (Err(_), Some(_)) => Wait::AtMostLooks(1),
+            _ => Wait::Never,
+        };
+        if !follower.take_change(found.clone(), wait) {
+            return;
+        }
+        self.text.store(found.clone().ok());
+        match found {
+            Ok(_) => info!(name = self.name, "read a new value of a secret"),
+            Err(error) => error!("{error}; its routes respond with 503"),
         }
     }
 }

@@ -70,7 +70,9 @@ impl Directory {
             ..
         } = Listing::of(self)?;
         // A file that is too large by itself gets an error with its name.
-        let lengths = files.iter().map(|file| file.length.min(MAX_FILE_BYTES));
+        let lengths = files
+            .iter()
+            .map(|file| file.stamp.length().min(MAX_FILE_BYTES));
         if lengths.sum::<u64>() > MAX_TOTAL_BYTES {
             let most = MAX_TOTAL_BYTES >> 20;
             let message =

@@ -8,6 +8,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use weir_system::follow::Stamp;
+
 use super::directory::Directory;
 use crate::load_error::LoadError;
 
@@ -29,9 +31,7 @@ pub(crate) struct Listing {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Listed {
     pub path: PathBuf,
-    pub length: u64,
-    inode: u64,
-    changed: (i64, i64),
+    pub stamp: Stamp,
 }
 
 impl Listing {
@@ -124,9 +124,7 @@ impl Search<'_> {
             Ok(found) if found.is_dir() => self.pending.push(path),
             Ok(found) if found.is_file() && is_wanted => self.listing.files.push(Listed {
                 path,
-                length: found.len(),
-                inode: found.ino(),
-                changed: (found.ctime(), found.ctime_nsec()),
+                stamp: Stamp::from(&found),
             }),
             Err(error) if error.kind() != ErrorKind::NotFound => {
                 self.listing.unreadable.push((path, error.to_string()));

@@ -1,16 +1,18 @@
 //! Files with prefix lists, and their copies in the state directory.
 
 use std::{
-    fs, io,
-    io::Read as _,
-    os::unix::fs::MetadataExt as _,
+    fs,
+    io::{self, Read as _},
     path::{Path, PathBuf},
 };
 
 use tracing::warn;
 use weir_language::{MAX_LIST_BYTES, prefix_list};
 use weir_model::{LimitId, prefix::Prefix};
-use weir_system::durable;
+use weir_system::{
+    durable,
+    follow::{Follower, Stamp, Wait},
+};
 
 /// Number of checks after which a file is read although it never stops changing, such as one to which a program
 /// adds a line several times a second.
@@ -29,12 +31,7 @@ pub(super) struct Content {
 pub(super) struct CheckRequest {
     pub(super) path: String,
     pub(super) copy: PathBuf,
-    /// The metadata of the file when it was last read.
-    pub(super) read: Stamp,
-    /// The metadata at the latest check.
-    pub(super) seen: Stamp,
-    /// Number of checks in a row that found a change but did not read the file.
-    pub(super) postponed: u32,
+    pub(super) follower: Follower,
     /// True if the file should be read even if it has not changed.
     pub(super) is_due: bool,
 }
@@ -43,13 +40,10 @@ pub(super) struct CheckRequest {
 #[derive(Debug)]
 pub(super) struct CheckResult {
     pub(super) path: String,
-    pub(super) stamp: Stamp,
+    pub(super) follower: Follower,
     /// The new content or an error; `None` if there was no reason to read the file.
     pub(super) read: Option<Result<Content, String>>,
 }
-
-/// Metadata that changes with the file; `None` if it cannot be read.
-pub(crate) type Stamp = Option<[i64; 6]>;
 
 /// Returns the path of a list's last good copy.
 pub(super) fn copy(directory: &Path, path: &str) -> PathBuf {
@@ -82,15 +76,21 @@ impl Content {
 impl CheckRequest {
     /// Reads the file if it has changed, but not since the latest check. A file that keeps changing is read
     /// too, unless it became shorter: then it is being written again from the beginning.
-    pub(super) fn run(self) -> CheckResult {
-        let stamp = stamp(&self.path);
-        let is_whole = stamp == self.seen
-            || (self.postponed >= MAX_POSTPONED_CHECKS && size(stamp) >= size(self.read));
-        let has_changed = stamp != self.read && is_whole;
+    pub(super) fn run(mut self) -> CheckResult {
+        let stamp = Stamp::of(&self.path);
+        let last = self.follower.last_read().copied().flatten();
+        let wait = if self.is_due {
+            Wait::Never
+        } else if stamp.map(Stamp::length) < last.map(Stamp::length) {
+            Wait::UntilSettled
+        } else {
+            Wait::AtMostLooks(MAX_POSTPONED_CHECKS)
+        };
+        let has_changed = self.follower.take_change(stamp, wait);
         let read = (has_changed || self.is_due).then(|| read(&self.path, &self.copy));
         CheckResult {
             path: self.path,
-            stamp,
+            follower: self.follower,
             read,
         }
     }
@@ -127,21 +127,4 @@ pub(super) fn read(path: &str, copy: &Path) -> Result<Content, String> {
         warn!(path, %error, "could not write a copy of this list");
     }
     Ok(content)
-}
-
-fn size(stamp: Stamp) -> Option<i64> {
-    stamp.map(|[_, _, size, ..]| size)
-}
-
-/// Returns the present metadata of a file.
-pub(crate) fn stamp(path: impl AsRef<Path>) -> Stamp {
-    let found = fs::metadata(path).ok()?;
-    Some([
-        found.dev().cast_signed(),
-        found.ino().cast_signed(),
-        found.size().cast_signed(),
-        found.mtime(),
-        found.mtime_nsec(),
-        found.ctime_nsec(),
-    ])
 }
