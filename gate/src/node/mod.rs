@@ -7,4 +7,3 @@ pub mod feed;
 mod in_force;
 pub mod offenders;
 pub(crate) mod questions;
-pub(crate) mod records_file;

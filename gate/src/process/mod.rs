@@ -7,6 +7,7 @@ mod error;
 mod plan;
 mod ports;
 mod previous;
+mod records_file;
 mod reload;
 mod reload_socket;
 mod requests_file;

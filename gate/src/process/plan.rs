@@ -18,11 +18,15 @@ use weir_ratelimit::{Embedded, GateEnvironment, LISTEN_WITHOUT_PEERS};
 use weir_serving::SocketAddress;
 use weir_tls::{Credentials, SecretFile, TlsFiles};
 
-use super::{requests_file::RequestsFile, state_dir, system::read_checked};
+use super::{
+    records_file::{KEYS, OVERRIDES},
+    requests_file::RequestsFile,
+    state_dir,
+    system::read_checked,
+};
 use crate::{
     api::Token,
     config::{self, Api, Config},
-    node::records_file::{KEYS, OVERRIDES},
 };
 
 /// The address of a gate with a requests file, if nothing else names one.

@@ -22,6 +22,7 @@ use super::{
     plan::Plan,
     ports::Ports,
     previous::PreviousProcess,
+    records_file::{KEYS, OVERRIDES},
     reload::{Inheritance, Predecessor, Replacement},
     reload_socket::ReloadSocket,
     servers::Servers,
@@ -32,10 +33,7 @@ use crate::{
     console::Console,
     experiment_store::Alone,
     judging::Judging,
-    node::{
-        self, endpoints, experiments, feed, offenders,
-        records_file::{KEYS, OVERRIDES},
-    },
+    node::{self, endpoints, experiments, feed, offenders},
     parts::RunningGate,
     questions,
 };
