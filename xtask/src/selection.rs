@@ -16,7 +16,7 @@ const SPECIAL_FEATURES: &str = "weir-node/otlp,weir-node/broken-rules";
 /// The directory below `target` with the special daemon, which would otherwise replace the normal one.
 const SPECIAL_DIRECTORY: &str = "special";
 /// Packages without a library, which together use all libraries of the product.
-const PROGRAMS_ONLY: [&str; 3] = ["weir", "weir-gateway-bench", "weir-bench"];
+const PROGRAMS_ONLY: [&str; 3] = ["weir", "weir-features", "weir-bench"];
 
 /// A set of packages and features.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -57,6 +57,7 @@ weir-throttle-bench: weir-bench-servers weir-plot
 weir-model-check: weir-coord-core weir-gate-core weir-model weir-sim
 weir-testkit:
 weir-applications: weir-chaos-arguments weir-reference weir-testkit
+weir-features:
 xtask: weir-chaos-arguments
 weir-xdp: weir-abi weir-bucket weir-limiter
 weir-other-bucket:
