@@ -27,6 +27,29 @@ async fn a_failed_write_of_the_keys_is_repeated() {
     until("the copy is written", async || copy.is_file()).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn damaged_copies_are_logged_and_the_gate_waits_for_its_node() {
+    let mut fleet = EchoFleet::<1>::start("", |gate| gate).await;
+    fleet.stop(0, Signal::SIGKILL).await;
+    fleet.nodes[0].kill();
+    let gate = &mut fleet.gates[0];
+    for file in ["state/requests", "state/bans", "state/endpoints"] {
+        gate.write(file, "\0\0\0\0");
+    }
+    gate.spawn();
+    gate.serving().await;
+    for content in ["document and keys", "bans", "endpoints"] {
+        gate.logs(&format!("the saved {content} are damaged")).await;
+    }
+    assert_eq!(gate.get("/", &[]).await.status, 503);
+
+    fleet.nodes[0].restart();
+    until("the gate has the node's document", async || {
+        fleet.gates[0].get("/", &[]).await.status == 200
+    })
+    .await;
+}
+
 /// Removes the last byte of a gate's file of counters.
 fn cut_counters(gate: &Gate) {
     for entry in fs::read_dir(gate.directory().join("state")).unwrap() {
