@@ -1,6 +1,6 @@
 //! The ports on which applications ask for decisions: one with the protocol of Redis, and one with HTTP.
 //!
-//! Both only translate. `admission` decides about each call, as it does for the requests of the proxy.
+//! Both only translate. `weir-admission` decides about each call, as it does for the requests of the proxy.
 
 mod http;
 mod redis;
