@@ -8,6 +8,9 @@ use core::{
 
 use serde::{Deserialize, Serialize};
 
+/// The longest period of a rate or a quota. A longer one is refused, in files and in stored overrides.
+pub const LONGEST_PERIOD: Duration = Duration::from_secs(31 * 86_400);
+
 /// An instant on one host's `CLOCK_BOOTTIME`, in nanoseconds since that host booted.
 ///
 /// The boot clock counts suspended time and never steps, so a lease measured on it does not outlive

@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use weir_model::policy::Cost;
+use weir_model::{policy::Cost, time::LONGEST_PERIOD};
 
 pub use crate::{
     number::whole,
@@ -59,8 +59,6 @@ impl Fraction {
     }
 }
 
-/// The longest period of a rate.
-pub const LONGEST_PERIOD: Duration = Duration::from_secs(31 * 86_400);
 /// The periods that every version can read.
 const PLAIN_PERIODS: [(&str, Duration); 3] = [
     ("s", Duration::from_secs(1)),

@@ -218,7 +218,7 @@ proptest! {
     #[test]
     fn stored_numbers_have_the_same_meaning_as_in_a_file(
         amount in "(0|[1-9][0-9]{0,10})[kM]? (requests|tokens)",
-        period in "(/month|/(0|[1-9]|[12][0-9])?(s|min|h|day))?",
+        period in "(/month|/3[12]day|/74[45]h|/(0|[1-9][0-9]{0,7})?(s|min|h|day))?",
     ) {
         for kind in ["rate", "quota", "concurrent"] {
             let line = format!(r#"{{"customer":"a","limit":"b","{kind}":"{amount}{period}"}}"#);

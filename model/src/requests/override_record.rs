@@ -13,6 +13,7 @@ use core::{
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error, ser::SerializeMap as _};
 
 use super::{Allowance, Numbers, Override, Setting, Window};
+use crate::time::LONGEST_PERIOD;
 
 /// The seconds since 1970 of the years 2001 to 2286. As milliseconds they have passed long ago.
 const TIMES_IN_SECONDS: Range<u64> = 1_000_000_000..10_000_000_000;
@@ -181,7 +182,9 @@ fn stored_window(text: &str) -> Option<Window> {
     };
     let mut units = Window::UNITS.into_iter().chain([(1, "s")]);
     let (length_s, _) = units.find(|(_, name)| *name == unit)?;
-    NonZeroU64::new(u64::from(count) * length_s).map(Window::Seconds)
+    NonZeroU64::new(u64::from(count) * length_s)
+        .filter(|seconds| seconds.get() <= LONGEST_PERIOD.as_secs())
+        .map(Window::Seconds)
 }
 
 /// Returns the leading digits of a text, and the rest.

@@ -1,12 +1,15 @@
 //! The numbers of an override, in every spelling that a requests file allows.
 
 use serde::{Deserializer, de::Error as _};
-use weir_model::requests::{Allowance, Numbers, Override};
+use weir_model::{
+    requests::{Allowance, Numbers, Override},
+    time::LONGEST_PERIOD,
+};
 
 use crate::{
     Diagnostic,
     json_lines::Record,
-    quantity::{LONGEST_PERIOD, Reading},
+    quantity::Reading,
     requests::amount::{self, Counted},
 };
 
