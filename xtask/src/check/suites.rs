@@ -23,8 +23,13 @@ const DIVIDED: [&str; 4] = [
     "node/tests/",
 ];
 
-/// Tests that must reach a rate in real time, by the name of their program. Nothing runs beside them.
-const ALONE: [(&str, &str); 5] = [
+/// Tests that must reach a rate in real time or fill the machine, by the name of their program. Nothing runs beside them.
+const ALONE: [(&str, &str); 6] = [
+    // Its fifty nodes would make the timers of other tests late.
+    (
+        "ctl",
+        "lock::once::fifty_hosts_with_different_clocks_run_an_hourly_job_once_an_hour",
+    ),
     // Chromium chooses the priorities of its threads itself, so compilers would starve it.
     ("node", "console_browser"),
     ("loader", "kernel_keyed::two_cpus_charge_a_key_exactly"),
