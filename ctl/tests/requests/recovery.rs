@@ -15,14 +15,6 @@ pub(super) fn has_saved(node: &Node, present: &str, absent: &str) {
     });
 }
 
-/// Restarts a node with the znodes below another path, as if ZooKeeper had been replaced.
-fn move_to(node: &mut Node, from: &str, to: &str) {
-    let file = fs::read_to_string(node.path("node.toml")).unwrap();
-    let [from, to] = [from, to].map(|path| format!("{path}\"\n[http]"));
-    fs::write(node.path("node.toml"), file.replace(&from, &to)).unwrap();
-    node.restart();
-}
-
 #[test]
 fn the_newest_copy_prevails_over_an_empty_store_and_over_a_lagging_host() {
     let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
@@ -40,12 +32,14 @@ fn the_newest_copy_prevails_over_an_empty_store_and_over_a_lagging_host() {
     has_saved(&current, "newer", "revoked");
     has_saved(&current, "added", "revoked");
 
-    let znodes = Znodes::connect(&format!("{servers}/new"));
-    move_to(&mut lagging, "/old", "/new");
+    // The znodes below another path are empty, as if ZooKeeper had been replaced.
+    let replacement = format!("{servers}/new");
+    let znodes = Znodes::connect(&replacement);
+    lagging.move_to(&replacement);
     wait_until("the lagging host has stored its copy", || {
         znodes.children("/api-keys").len() == 2 && znodes.read("/requests").is_some()
     });
-    move_to(&mut current, "/old", "/new");
+    current.move_to(&replacement);
     has_saved(&lagging, "newer", "revoked");
     has_saved(&lagging, "added", "revoked");
     assert_eq!(customers(&lagging), ["added", "kept"]);
