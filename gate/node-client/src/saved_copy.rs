@@ -6,16 +6,21 @@ use std::{
     path::Path,
 };
 
+use crc32fast::Hasher;
 use prost::{DecodeError, Message};
 use tokio::sync::watch;
 use tracing::warn;
-use weir_proto::gate::v1::SavedCopyHeader;
+use weir_proto::gate::v1::SavedCopyFrame;
 use weir_system::durable::stream_each;
 
 /// The version that this release writes, and the highest that it reads.
 const VERSION: u32 = 1;
+const HEADER: SavedCopyFrame = SavedCopyFrame {
+    version: VERSION,
+    checksum: None,
+};
 
-/// One file in the state directory: a [`SavedCopyHeader`], followed by one message.
+/// One file in the state directory: one message, between the fields of a [`SavedCopyFrame`].
 pub struct SavedCopy {
     /// The name of the file.
     pub file: &'static str,
@@ -28,7 +33,7 @@ pub struct SavedCopy {
 /// The reason why a copy is ignored.
 #[derive(Debug, PartialEq)]
 enum Flaw {
-    Damaged(DecodeError),
+    Damaged(String),
     Newer { version: u32 },
 }
 
@@ -63,8 +68,13 @@ impl SavedCopy {
         stream_each(
             values,
             move |value, to| {
-                to.write_all(&SavedCopyHeader { version: VERSION }.encode_to_vec())?;
-                write(value, to)
+                let mut summed = Summed {
+                    to,
+                    sum: Hasher::new(),
+                };
+                summed.write_all(&HEADER.encode_to_vec())?;
+                write(value, &mut summed)?;
+                summed.to.write_all(&trailer(summed.sum.finalize()))
             },
             state_dir.join(self.file),
             self.content,
@@ -72,12 +82,48 @@ impl SavedCopy {
     }
 }
 
-fn decode<M: Message + Default>(bytes: &[u8]) -> Result<M, Flaw> {
-    let SavedCopyHeader { version } = Message::decode(bytes).map_err(Flaw::Damaged)?;
-    if version > VERSION {
-        return Err(Flaw::Newer { version });
+/// A writer that computes the checksum of all that passes it.
+struct Summed<W> {
+    to: W,
+    sum: Hasher,
+}
+
+impl<W: Write> Write for Summed<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let written = self.to.write(bytes)?;
+        self.sum.update(&bytes[..written]);
+        Ok(written)
     }
-    M::decode(bytes).map_err(Flaw::Damaged)
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.to.flush()
+    }
+}
+
+fn trailer(checksum: u32) -> Vec<u8> {
+    let frame = SavedCopyFrame {
+        checksum: Some(checksum),
+        ..SavedCopyFrame::default()
+    };
+    frame.encode_to_vec()
+}
+
+fn decode<M: Message + Default>(bytes: &[u8]) -> Result<M, Flaw> {
+    let malformed = |error: DecodeError| Flaw::Damaged(error.to_string());
+    let frame = SavedCopyFrame::decode(bytes).map_err(malformed)?;
+    if frame.version > VERSION {
+        return Err(Flaw::Newer {
+            version: frame.version,
+        });
+    }
+    let is_bare = frame == SavedCopyFrame::default();
+    let is_intact = frame.checksum.is_some_and(|checksum| {
+        bytes.strip_suffix(&*trailer(checksum)).map(crc32fast::hash) == Some(checksum)
+    });
+    if !is_bare && !is_intact {
+        return Err(Flaw::Damaged("the checksum is missing or wrong".into()));
+    }
+    M::decode(bytes).map_err(malformed)
 }
 
 #[cfg(test)]
@@ -94,8 +140,11 @@ mod tests {
     /// A service `app` with the endpoint `http://10.0.0.7:80`, as releases without versions save it.
     const BARE: &[u8] = b"\x0a\x1b\x0a\x03app\x12\x14\x0a\x12\x0a\x04http\x12\x0810.0.0.7\x18\x50";
 
+    /// The last field of its copy in version 1.
+    const TRAILER: &[u8] = b"\xcd\x3e\x11\x61\x0d\x3f";
+
     fn with_version(version: u8) -> Vec<u8> {
-        [&[0xc0, 0x3e, version], BARE].concat()
+        [&[0xc0, 0x3e, version], BARE, TRAILER].concat()
     }
 
     #[tokio::test]
@@ -126,11 +175,18 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_that_is_cut_short_gives_no_part_of_a_service() {
+    fn every_cut_and_every_flipped_bit_is_found() {
         let whole = with_version(1);
-        for length in 0..whole.len() {
-            let read = decode::<EndpointChanges>(&whole[..length]);
-            assert!(read.unwrap_or_default().services.is_empty(), "{length}");
+        for length in 1..whole.len() {
+            assert!(
+                decode::<EndpointChanges>(&whole[..length]).is_err(),
+                "cut to {length}"
+            );
+        }
+        for bit in 0..whole.len() * 8 {
+            let mut flipped = whole.clone();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            assert!(decode::<EndpointChanges>(&flipped).is_err(), "bit {bit}");
         }
     }
 }
