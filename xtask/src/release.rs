@@ -196,8 +196,8 @@ fn run_tutorial(archive: &Path, scratch: &Path) -> Result<()> {
     documents
         .args([
             "documents",
-            "docs/gateway.md",
-            "docs/ratelimit-envoy.md",
+            "docs/start/gateway.md",
+            "docs/guides/envoy.md",
             "--programs",
         ])
         .arg(launchers);

@@ -76,7 +76,7 @@ pub enum Command {
     Hosts(Hosts),
     /// Run every command that a document shows
     ///
-    /// Example: cargo xtask documents docs/tutorial.md
+    /// Example: cargo xtask documents docs/start/packets.md
     #[command(version)]
     Documents(Documents),
 }
@@ -113,7 +113,7 @@ pub struct Soak {
 /// The options of `documents`.
 #[derive(Debug, Args)]
 pub struct Documents {
-    /// Only these documents, such as `docs/tutorial.md`
+    /// Only these documents, such as `docs/start/packets.md`
     pub documents: Vec<String>,
     /// Directory with the programs for the clean machines [default: those of this build]
     #[arg(long, value_name = "DIRECTORY")]

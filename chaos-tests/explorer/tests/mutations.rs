@@ -1,4 +1,4 @@
-//! Broken rules are found, and `docs/protocol.md` lists them all.
+//! Broken rules are found, and `docs/internals/protocol.md` lists them all.
 
 use weir_coord_core::rules::{Mutation, Rules};
 use weir_model_check::{
@@ -12,7 +12,7 @@ use weir_model_check::{
 };
 use weir_sim::Defect;
 
-const PROTOCOL: &str = include_str!("../../../docs/protocol.md");
+const PROTOCOL: &str = include_str!("../../../docs/internals/protocol.md");
 const BOUNDS: Bounds = Bounds {
     states: 1_000_000,
     bytes: 1 << 26,
@@ -90,7 +90,7 @@ fn the_document_lists_each_broken_rule() {
     for mutation in Mutation::ALL.map(Defect::Rule).into_iter().chain(gates) {
         let name = format!("`{}`", mutation.name());
         let found = PROTOCOL.lines().find(|line| line.contains(&name));
-        let line = found.unwrap_or_else(|| panic!("docs/protocol.md does not list {mutation:?}"));
+        let line = found.unwrap_or_else(|| panic!("docs/internals/protocol.md does not list {mutation:?}"));
         let says_how = line.starts_with("| model, ") || line.starts_with("| simulator, ");
         assert!(says_how, "{line}");
     }

@@ -1,10 +1,10 @@
-//! The recipes for fences in `docs/locks.md`, run as they stand there.
+//! The recipes for fences in `docs/guides/locks.md`, run as they stand there.
 
 use std::{fs, process::Command};
 
 use super::fleet::{Fleet, Holder, text};
 
-const PAGE: &str = include_str!("../../../docs/locks.md");
+const PAGE: &str = include_str!("../../../docs/guides/locks.md");
 
 /// Returns the page's block of code in this language.
 fn recipe(language: &str) -> &'static str {

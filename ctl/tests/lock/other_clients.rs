@@ -113,7 +113,7 @@ fn three_languages_count_without_a_lost_step() {
 #[test]
 fn the_manuals_client_of_the_socket_takes_a_lock() {
     let fleet = Fleet::start();
-    let mut blocks = include_str!("../../../docs/locks.md").split("```");
+    let mut blocks = include_str!("../../../docs/guides/locks.md").split("```");
     let program = blocks
         .find_map(|block| block.strip_prefix("python\n# report.py"))
         .expect("the example");

@@ -1,4 +1,4 @@
-"""A shop with two checkouts, for docs/ab-tests.md. It listens on port 9000, behind a gate."""
+"""A shop with two checkouts, for docs/start/ab-tests.md. It listens on port 9000, behind a gate."""
 
 import http.client
 import json

@@ -14,7 +14,7 @@ const NEEDS_BARRIERS: bool = !cfg!(bpf_target_arch = "x86_64") || cfg!(feature =
 /// Volatile loads and stores, and the instruction set's compare-exchange.
 ///
 /// The target has no atomic types, but the intrinsic compiles to `cmpxchg`. Plain loads keep their order on x86. On
-/// other architectures a [`barrier`] follows each load. `docs/adr/0048-ordered-loads-on-arm64.md` has the argument.
+/// other architectures a [`barrier`] follows each load. `docs/internals/adr/0048-ordered-loads-on-arm64.md` has the argument.
 pub(crate) struct KernelMemory;
 
 /// Orders all earlier accesses before all later ones, and writes only this CPU's stack. BPF has no instruction for

@@ -7,12 +7,12 @@ use weir_ratelimit::{Source, files::Loaded, from_environment};
 
 use super::support::{PROGRAM, Server, free_address, http, in_one_window, limits, request};
 
-const DOCUMENT: &str = include_str!("../../../docs/ratelimit.md");
-const METRICS: &str = include_str!("../../../docs/ratelimit-metrics.md");
+const DOCUMENT: &str = include_str!("../../../docs/start/envoy.md");
+const METRICS: &str = include_str!("../../../docs/reference/ratelimit/metrics.md");
 const MANIFEST: &str = include_str!("../../../deploy/kubernetes/ratelimit.yaml");
 const MANIFEST_WITH_VOLUMES: &str =
     include_str!("../../../deploy/kubernetes/ratelimit-with-volumes.yaml");
-const ENVOY_DOCUMENT: &str = include_str!("../../../docs/ratelimit-envoy.md");
+const ENVOY_DOCUMENT: &str = include_str!("../../../docs/guides/envoy.md");
 const ENVOY_EXAMPLE: &str = include_str!("../../../deploy/examples/envoy.yaml");
 const DASHBOARD: &str = include_str!("../../../deploy/grafana/dashboards/ratelimit.json");
 

@@ -1,4 +1,4 @@
-//! The daemon's metrics in Prometheus' format. `docs/metrics.md` lists all names.
+//! The daemon's metrics in Prometheus' format. `docs/reference/metrics.md` lists all names.
 
 use std::{collections::HashMap, time::Duration};
 

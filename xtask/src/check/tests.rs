@@ -106,13 +106,13 @@ fn a_change_selects_its_nearest_suite_first_and_no_unrelated_one() {
             "weir-gate: unit tests",
         ),
         (
-            "docs/faq.md",
+            "docs/concepts/overview.md",
             "commands in documents",
             "commands in documents",
             COMPOSE,
         ),
         (
-            "docs/recipes.md",
+            "docs/guides/recipes.md",
             "weir-gate: gateway::recipes",
             "commands in documents",
             "weir-gate: gateway::proxy",

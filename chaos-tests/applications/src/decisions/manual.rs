@@ -14,8 +14,8 @@ use crate::{
 };
 
 const PAGES: [&str; 2] = [
-    include_str!("../../../../docs/applications.md"),
-    include_str!("../../../../docs/applications-reference.md"),
+    include_str!("../../../../docs/start/applications.md"),
+    include_str!("../../../../docs/reference/calls.md"),
 ];
 const README: &str = include_str!("../../../../README.md");
 const README_SECTION: &str = "Quick start: limits in your code";

@@ -11,7 +11,7 @@ use crate::{
     sandbox,
 };
 
-const PAGE: &str = include_str!("../../../../docs/behind-a-proxy.md");
+const PAGE: &str = include_str!("../../../../docs/guides/behind-a-proxy.md");
 const PHP: &str = "php -S 127.0.0.1:PORT php_server.php";
 const START_GATE: &str = "exec weir gate edge.toml --config gate.toml";
 /// The program below the tools.

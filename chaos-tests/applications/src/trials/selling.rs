@@ -10,7 +10,7 @@ use crate::{
     pages::{blocks, shell, steps, title},
 };
 
-const PAGE: &str = include_str!("../../../../docs/customers.md");
+const PAGE: &str = include_str!("../../../../docs/guides/selling.md");
 
 /// The units of the times in an output.
 const UNITS: [&str; 5] = ["ms", "s", "min", "h", "days"];

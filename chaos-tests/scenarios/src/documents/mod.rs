@@ -34,7 +34,7 @@ pub(crate) use self::{
 use crate::{command, fleet::Fleet, interrupt, progress};
 
 /// Documents without commands for readers: decisions, and other projects' files.
-const EXCLUDED: [&str; 2] = [":!docs/adr", ":!*/vendor/*"];
+const EXCLUDED: [&str; 2] = [":!docs/internals/adr", ":!*/vendor/*"];
 /// Chores that run a document's commands themselves.
 const ELSEWHERE: [&str; 5] = [
     "cargo xtask applications test",

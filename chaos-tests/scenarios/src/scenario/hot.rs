@@ -8,7 +8,7 @@ use crate::{
 };
 
 /// Maximum time from the first packet of a hot source until the fleet has merged it, as documented in
-/// `docs/limits.md`. Until then each host admits the full rate of an elastic key.
+/// `docs/reference/packet-limits.md`. Until then each host admits the full rate of an elastic key.
 pub(super) const MERGED_WITHIN: Bin = 1_000;
 /// Default excess of an elastic limit, as a part of the rate.
 const EXCESS: f64 = 0.1;

@@ -1,4 +1,4 @@
-//! The files of `docs/recipes.md` and `docs/migration.md`, and the claims that those pages make about them.
+//! The files of `docs/guides/recipes.md` and `docs/guides/migration.md`, and the claims that those pages make about them.
 
 mod crawlers;
 mod login;

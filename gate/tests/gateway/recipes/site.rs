@@ -11,8 +11,8 @@ use weir_language::requests::{Scope, check};
 use crate::gateway::support::{Backend, Body, Client, Gate, Reply, answer, get, until};
 
 const PAGES: [&str; 2] = [
-    include_str!("../../../../docs/recipes.md"),
-    include_str!("../../../../docs/migration.md"),
+    include_str!("../../../../docs/guides/recipes.md"),
+    include_str!("../../../../docs/guides/migration.md"),
 ];
 /// The network that stands for the manual's `192.0.2.0/24`.
 pub(super) const OFFICE: u8 = 200;

@@ -17,8 +17,8 @@ use super::{
 };
 use crate::{command, finding::Finding, process, progress, traffic::requests::Service};
 
-const TUTORIAL: Manual = Manual("docs/tutorial.md");
-const GATES: Manual = Manual("docs/gateway-operation.md");
+const TUTORIAL: Manual = Manual("docs/start/packets.md");
+const GATES: Manual = Manual("docs/reference/gate-file.md");
 const UNITS: Manual = Manual("deploy/systemd/README.md");
 const PACKAGE: &str = concat!("weir_", env!("CARGO_PKG_VERSION"), "-1_amd64.deb");
 /// The packages of the machines, which reach no mirror: an init system, and those that the manuals install.

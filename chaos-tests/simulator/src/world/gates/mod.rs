@@ -11,7 +11,7 @@
 //! | `oracle.rs`, `accounts.rs` | the checks of answers |
 //! | `checks.rs`, `lineage.rs`, `second_fleet.rs`, `split.rs` | the checks of owners, files and committed tables |
 //!
-//! The oracle uses no arithmetic of `weir-gate-core`. Its checks are G1 to G11 in `docs/protocol.md`.
+//! The oracle uses no arithmetic of `weir-gate-core`. Its checks are G1 to G11 in `docs/internals/protocol.md`.
 
 mod accounts;
 mod checks;
