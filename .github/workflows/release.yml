@@ -1,4 +1,4 @@
-# A tag such as v0.1.0 publishes the files of `cargo xtask release`, and the images. A run by hand only builds them.
+# A tag such as v0.4.0 publishes the files of `cargo xtask release`, and the images. A run by hand only builds them.
 name: release
 
 on:

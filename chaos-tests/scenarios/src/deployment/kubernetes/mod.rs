@@ -47,7 +47,7 @@ pub(crate) fn test(
         terminal.run(include_str!("terminal.sh"))?;
         if is_ratelimit_only {
             docker::make_images(&sandbox, &["--ratelimit"])?;
-            return terminal.run_all(&["load_images weir-ratelimit:0.1.0"]);
+            return terminal.run_all(&["load_images weir-ratelimit:0.4.0"]);
         }
         docker::make_images(&sandbox, &[])?;
         terminal.run_all(&[
