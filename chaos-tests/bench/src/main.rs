@@ -18,12 +18,13 @@ mod lists;
 mod plan;
 mod plot;
 mod processor;
+mod record;
 mod report;
 mod row;
 mod testbed;
 mod variant;
 
-use std::{env, fmt::Display, fs, path::PathBuf, process::ExitCode, time::Duration};
+use std::{env, fmt::Display, path::PathBuf, process::ExitCode, time::Duration};
 
 use anyhow::{Context as _, Result};
 use clap::{Args, Parser};
@@ -31,9 +32,6 @@ use serde::Serialize;
 use weir_chaos::interrupt;
 
 use crate::{against::Comparison, laboratory::Laboratory, report::Report};
-
-/// Directory for recorded figures.
-const RECORDS: &str = "docs/bench";
 
 /// Measure the data plane or idle daemons
 ///
@@ -105,7 +103,7 @@ struct DataPlane {
     /// File with the bars
     #[arg(long, value_name = "FILE", default_value = gate::DEFAULT_PATH)]
     bars: PathBuf,
-    /// Store the figures in docs/bench
+    /// Store the figures in docs/bench, and the counts of instructions in docs/internals
     #[arg(long)]
     record: bool,
     /// Daemon to measure [default: that of this build]
@@ -211,13 +209,7 @@ impl DataPlane {
             let comparison = Comparison::measure(&open()?, commit, builds, pools)?;
             print(&comparison, self.json)?;
             if self.record {
-                let options = format!("--against {} {options}", comparison.commit);
-                record(
-                    "comparison",
-                    "Weir beside other limiters and an earlier build",
-                    &options,
-                    &comparison,
-                )?;
+                record::comparison(&comparison, &options)?;
             }
             return Ok(true);
         }
@@ -230,7 +222,7 @@ impl DataPlane {
         let report = Report::measure(&open()?, &weir_node, self.quick)?;
         print(&report, self.json)?;
         if self.record {
-            keep(&report, &options)?;
+            record::report(&report, &options)?;
         }
         let mut misses = gate::misses(&bars, &report.ratios);
         if self.gate || self.gate_instructions {
@@ -250,25 +242,4 @@ fn print(figures: &(impl Serialize + Display), json: bool) -> Result<()> {
         print!("{figures}");
     }
     Ok(())
-}
-
-/// Writes a page with figures and the command that measured them.
-fn record(name: &str, title: &str, options: &str, figures: &impl Display) -> Result<()> {
-    fs::create_dir_all(RECORDS).context(RECORDS)?;
-    let path = format!("{RECORDS}/{name}.md");
-    let text = format!(
-        "# {title}\n\nWritten by `cargo xtask bench data-plane {options} --record`; see the \
-         [method](../benchmarks.md#data-plane).\n\n{figures}"
-    );
-    fs::write(&path, text).context(path)
-}
-
-/// Records a report as a page, as JSON and as a plot.
-fn keep(report: &Report, options: &str) -> Result<()> {
-    let picture = "![CPU time for each packet, and a good client's latency](data-plane.svg)";
-    let figures = format!("{picture}\n\n{report}");
-    record("data-plane", "What the data plane costs", options, &figures)?;
-    let file = |ending: &str| PathBuf::from(format!("{RECORDS}/data-plane.{ending}"));
-    fs::write(file("json"), serde_json::to_string(report)? + "\n")?;
-    plot::draw(report, &file("svg"))
 }

@@ -114,11 +114,26 @@ impl Report {
             environment: Environment::here(),
         }
     }
-}
 
-impl fmt::Display for Report {
-    /// Writes Markdown.
-    fn fmt(&self, text: &mut fmt::Formatter<'_>) -> fmt::Result {
+    /// Returns Markdown with the instructions that a packet executes, by feature.
+    pub(crate) fn instructions(&self) -> impl fmt::Display {
+        fmt::from_fn(move |text| {
+            writeln!(text, "| program | BPF instructions |\n| --- | ---: |")?;
+            for row in &self.features {
+                if let Some(count) = row.instructions {
+                    writeln!(text, "| {} | {count:.0} |", row.feature)?;
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// Returns Markdown with all figures that depend on the machine.
+    pub(crate) fn times(&self) -> impl fmt::Display {
+        fmt::from_fn(move |text| self.write_times(text))
+    }
+
+    fn write_times(&self, text: &mut fmt::Formatter<'_>) -> fmt::Result {
         let rows: Vec<&Row> = self.rows.iter().chain(&self.further_rows).collect();
         writeln!(text, "## CPU time for each dropped packet\n")?;
         writeln!(text, "Nanoseconds, by method and number of sources.\n")?;
@@ -127,9 +142,15 @@ impl fmt::Display for Report {
             write_rows(text, &rows, method)?;
         }
         writeln!(text, "## Weir against the others\n")?;
+        writeln!(
+            text,
+            "A ratio is the number of packets that Weir handles in the CPU time in which the \
+             other handles one, so Weir is faster above 1.\n"
+        )?;
         write_ratios(text, &self.ratios)?;
         if !self.features.is_empty() {
             writeln!(text, "\n## Each feature by itself\n")?;
+            writeln!(text, "One source, by the method `test-run`.\n")?;
             write_features(text, &self.features)?;
         }
         if !self.accuracy.is_empty() {
@@ -141,6 +162,14 @@ impl fmt::Display for Report {
             write_goodput(text, &self.goodput)?;
         }
         writeln!(text, "\n## Machine\n\n{}", self.environment)
+    }
+}
+
+impl fmt::Display for Report {
+    /// Writes Markdown.
+    fn fmt(&self, text: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.write_times(text)?;
+        write!(text, "\n## Instructions\n\n{}", self.instructions())
     }
 }
 
@@ -205,18 +234,17 @@ fn write_ratios(text: &mut fmt::Formatter<'_>, ratios: &BTreeMap<String, Ratios>
 fn write_features(text: &mut fmt::Formatter<'_>, rows: &[FeatureRow]) -> fmt::Result {
     writeln!(
         text,
-        "| program | verdict | ns a packet | above the empty one | instructions |"
+        "| program | verdict | ns a packet | above the empty one |"
     )?;
-    writeln!(text, "| --- | --- | ---: | ---: | ---: |")?;
+    writeln!(text, "| --- | --- | ---: | ---: |")?;
     for row in rows {
         writeln!(
             text,
-            "| {} | {} | {:.0} | {:.0} | {} |",
+            "| {} | {} | {:.0} | {:.0} |",
             row.feature,
             row.verdict.name(),
             row.ns_per_packet,
             row.above_empty_ns,
-            whole_number(row.instructions)
         )?;
     }
     Ok(())

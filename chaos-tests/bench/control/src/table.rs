@@ -1,4 +1,4 @@
-//! Tables for `docs/benchmarks.md`.
+//! Tables for `docs/benchmarks.md` and `docs/internals/simulations.md`.
 
 use crate::{NotCarried, Report, measure::Row};
 

@@ -2,6 +2,7 @@
 //! alternation.
 
 mod plan;
+mod published;
 
 use std::{fmt, path::Path, thread, time::Duration};
 

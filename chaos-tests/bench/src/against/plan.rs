@@ -14,6 +14,8 @@ pub(crate) const POOLS: [u32; 3] = [1, NETFILTER_POOL, 1_000_000];
 pub(crate) const QUICK_POOLS: [u32; 2] = [1, NETFILTER_POOL];
 /// Number of sources with which nftables and iptables take part.
 const NETFILTER_POOL: u32 = 100_000;
+/// Name of the variant with an aggregate limit behind a keyed one.
+pub(super) const BOTH_LIMITS: &str = "keyed+aggregate";
 
 /// Two variants: the cost of the first is divided by that of the second.
 #[derive(Clone, Debug)]
@@ -113,7 +115,7 @@ fn limits(verdict: Verdict) -> Vec<Weir> {
     let mut limits = vec![
         weir("keyed", last, None),
         weir("aggregate", None, last),
-        weir("keyed+aggregate", wide, last),
+        weir(BOTH_LIMITS, wide, last),
     ];
     if verdict == Verdict::Pass {
         limits.push(Weir {
