@@ -10,7 +10,7 @@ use crate::gateway::support::{Backend, Client, Gate, Process, free_address, get,
 
 /// The place where `cargo xtask setup` installs the proxies.
 const TOOLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/tools");
-const MANUAL: &str = include_str!("../../../../docs/reference/authentication.md");
+const MANUAL: &str = include_str!("../../../../docs/guides/forward-authentication.md");
 
 /// A gate that decides for a proxy, and the service behind that proxy.
 struct Site {

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::issuer::{Key, changed, now, tls_front};
 use crate::gateway::support::{Authority, Backend, Gate, answer};
 
-const MANUAL: &str = include_str!("../../../../docs/reference/authentication.md");
+const MANUAL: &str = include_str!("../../../../docs/guides/issuers.md");
 const TENANT: &str = "11111111-2222-3333-4444-555555555555";
 
 /// Returns claims, the path that they may use, and the client that the service sees.
