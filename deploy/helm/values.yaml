@@ -1,5 +1,6 @@
-# The limits file, for packets: `--set-file limits=limits.toml`. Every installation, upgrade and rollback applies it.
+# The packet limits file: `--set-file limits=limits.toml`. Every installation, upgrade and rollback applies it.
 # With "" the chart applies none, and you run `weir apply`. Pods may be unready until then.
+# Begin your own file with `version = 2`. The placeholder has no entries on which its format could have an effect.
 limits: |
   # This placeholder never replaces a file that has limits.
   version = 1
@@ -11,7 +12,8 @@ requests: |
   route   = []
 
 # The leader removes a host that has been silent for this long, unless `limits` has a `forget_after` of its own.
-# A host without a leader closes its limits shortly before. The least is 20s. With "" hosts stay members until `weir remove`.
+# A host that reaches no leader for nearly this long drops all packets of its shared limits, so choose more than your
+# longest outage. The least is 20s. With "" hosts stay members until `weir remove`.
 forgetAfter: 1h
 
 # The fleet's name in ZooKeeper.
@@ -90,7 +92,7 @@ gate:
   # which allow 1.2 GB. Lower them if you set a limit of memory in `resources`.
   maxConnections: 0
   maxBuffered: ""
-  # Further tables of the host file, such as [log] or [peers.tls].
+  # Further tables of the gate file, such as [log] or [peers.tls].
   extraConfig: ""
   extraVolumeMounts: []
   # The Service `weir-gate`, with the ports 80 and 443.
@@ -107,14 +109,14 @@ ratelimit:
   image:
     repository: weir-ratelimit
     tag: ""
-  # Its limits files, by name: `--set-file 'ratelimit.files.edge\.yaml=edge.yaml'`.
+  # Its descriptor files, by name: `--set-file 'ratelimit.files.edge\.yaml=edge.yaml'`.
   files: {}
   # Further variables, such as SHADOW_MODE: "true".
   env: {}
   # The name of a Secret whose key `secret` seeds the hash of keys. With "" the chart makes one.
   existingSecret: ""
   # With volumes, counters survive a stop of all servers, which are then a StatefulSet instead of a Deployment.
-  # The README says how to add them to a running release. Size and class cannot be changed later.
+  # The README says how to add them to a running installation. Size and class cannot be changed later.
   persistence:
     enabled: false
     size: 1Gi

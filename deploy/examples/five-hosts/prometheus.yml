@@ -1,4 +1,4 @@
-# Of Prometheus on 192.0.2.9, with ../../prometheus/alerts.yml beside it.
+# The configuration of Prometheus on 192.0.2.9, with ../../prometheus/alerts.yml beside it.
 rule_files: [alerts.yml]
 
 scrape_configs:
