@@ -17,8 +17,8 @@ use super::{
 };
 use crate::{command, finding::Finding, process, progress, traffic::requests::Service};
 
-const TUTORIAL: Manual = Manual("docs/start/packets.md");
-const GATES: Manual = Manual("docs/reference/gate-file.md");
+const TUTORIAL: Manual = Manual("docs/start/fleet.md");
+const GATES: Manual = Manual("docs/operate/gates.md");
 const UNITS: Manual = Manual("deploy/systemd/README.md");
 const PACKAGE: &str = concat!("weir_", env!("CARGO_PKG_VERSION"), "-1_amd64.deb");
 /// The packages of the machines, which reach no mirror: an init system, and those that the manuals install.
@@ -70,7 +70,7 @@ pub(crate) fn test(older: Option<&Path>, findings: &mut Vec<Finding>) -> Result<
             stop::after_reload(&sandbox, &service, &mut machines[1])
         })?);
         progress::step("certificates", || {
-            GATES.follow("An authority for the fleet", &mut machines[0])?;
+            GATES.follow("A CA for the fleet", &mut machines[0])?;
             GATES.follow_on("Certificates of gates", &mut machines)?;
             machines[0].until("curl -fsS 127.0.0.1:9601/metrics", "weir_peers_reachable 2")?;
             machines[0].until("weir status", "")
@@ -124,11 +124,12 @@ fn log_in(sandbox: &Sandbox, number: usize) -> Result<Terminal> {
 
 /// Follows the tutorial on two machines, adds the third, and applies the quotas of the trials.
 fn form_fleet(machines: &mut [Terminal; 3]) -> Result<()> {
-    TUTORIAL.follow_on("1. Build and install", machines)?;
+    TUTORIAL.follow_on("1. Install the package", machines)?;
     for machine in machines.iter_mut() {
         // Older packages have no host file.
         machine.run(r#"mkdir -p /etc/weir; [ -e /etc/weir/gate.toml ] || echo 'http.listen = "[::]:80"' >/etc/weir/gate.toml"#)?;
     }
+    TUTORIAL.follow_on("2. Start ZooKeeper", &mut machines[..2])?;
     TUTORIAL.follow_on("3. Two hosts, one budget", &mut machines[..2])?;
     TUTORIAL.follow_on("4. Add a gate to each host", &mut machines[..2])?;
     let node_file =
