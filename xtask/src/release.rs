@@ -197,7 +197,7 @@ fn run_tutorial(archive: &Path, scratch: &Path) -> Result<()> {
         .args([
             "documents",
             "docs/start/gateway.md",
-            "docs/guides/envoy.md",
+            "docs/start/envoy.md",
             "--programs",
         ])
         .arg(launchers);

@@ -1,8 +1,22 @@
 """Checks CL.THROTTLE on seeded sequences: throttle_client.py PORT SEED KEYS [PORT_OF_THROTTLECRAB]
 
-The standard is the rule of redis-cell. throttlecrab must agree, apart from the differences that the manual lists.
+The standard is the rule of redis-cell. throttlecrab must agree, apart from the differences listed below.
 One unit takes longer to refill than a trial may last, so only the two times in a reply depend on the machine's speed.
 """
+
+# The differences from throttlecrab 0.4.40. In each of them, Weir follows redis-cell.
+#
+# subject                            Weir                          throttlecrab
+# command                            CL.THROTTLE                   THROTTLE
+# size of the bucket                 MAX_BURST + 1                 MAX_BURST, and 0 is an error
+# first value of an allowed call     0                             1
+# time until the call fits           the first of the two times    the last
+# fractions of a second              rounded up                    rounded down
+# wait of an allowed call            -1                            0
+# wait of a quantity above the size  -1                            a positive time
+# time until the bucket is full      the true time                 longer, by the refill time of MAX_BURST - 2
+# bucket of size 1                   admits one call an interval   admits every call
+# key after a pause                  at most the bucket's size     up to nearly twice as much
 
 import random
 import sys

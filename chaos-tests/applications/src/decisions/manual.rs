@@ -1,6 +1,7 @@
 //! Follows the manual's pages for applications: writes their files, runs their commands, and compares the output.
 
 use std::{
+    collections::BTreeSet,
     fs::{self, File},
     io::Write as _,
 };
@@ -13,12 +14,12 @@ use crate::{
     pages::{blocks, shell, steps, title},
 };
 
-const PAGES: [&str; 2] = [
+/// The pages in reading order. The later ones use the gate that the first one starts.
+const PAGES: [&str; 3] = [
     include_str!("../../../../docs/start/applications.md"),
+    include_str!("../../../../docs/guides/application-recipes.md"),
     include_str!("../../../../docs/reference/calls.md"),
 ];
-const README: &str = include_str!("../../../../README.md");
-const README_SECTION: &str = "Quick start: limits in your code";
 /// The beginnings of commands that run until they are interrupted, with their ports.
 const SERVERS: [(&str, u16); 3] = [
     ("weir gate ", REDIS),
@@ -28,20 +29,18 @@ const SERVERS: [(&str, u16); 3] = [
 
 pub(crate) fn run() {
     avoid_midnight();
-    let mut sections = README.split("\n## ");
-    let quick_start = sections.find(|section| section.starts_with(README_SECTION));
-    assert_eq!(follow(quick_start), 1, "the README starts a gate");
     assert_eq!(
-        follow(PAGES),
+        follow_pages(),
         SERVERS.len(),
         "the manual starts each server"
     );
 }
 
-/// Follows some pages, ends the servers that they have started, and returns their number.
-fn follow(pages: impl IntoIterator<Item = &'static str>) -> usize {
+/// Follows the pages, ends the servers that they have started, and returns their number.
+fn follow_pages() -> usize {
     let mut servers = Vec::new();
-    for (language, text) in blocks(pages) {
+    let mut written = BTreeSet::new();
+    for (language, text) in blocks(PAGES) {
         if language == "console" {
             for (line, shown) in steps(text) {
                 servers.extend(enter(line, shown));
@@ -49,7 +48,8 @@ fn follow(pages: impl IntoIterator<Item = &'static str>) -> usize {
         } else if let Some(title) = title(text) {
             match title.strip_suffix(", continued") {
                 Some(name) => add_action(name, text),
-                None => fs::write(title, text).expect("a file"),
+                None if written.insert(title) => fs::write(title, text).expect("a file"),
+                None => assert_eq!(text, file(title), "two pages show a different {title}"),
             }
         }
     }
