@@ -522,7 +522,14 @@ impl<'d> Value<'d> {
 
     fn table_named(&self, name: &str) -> Option<Table<'d>> {
         let Some(entries) = self.value.get_ref().as_table() else {
-            self.expected("a table, like { … }");
+            let diagnostic = self.wrong_type("a table, like { … }");
+            self.error(match self.value.get_ref() {
+                DeValue::Boolean(true) => {
+                    diagnostic.suggest(format!("begin with `{} = {{}}`", self.key))
+                }
+                DeValue::Boolean(false) => diagnostic.suggest("remove the key"),
+                _ => diagnostic,
+            });
             return None;
         };
         let start = self.value.span().start;
@@ -586,11 +593,15 @@ impl<'d> Value<'d> {
 
     /// Reports a value of the wrong type.
     pub fn expected(&self, expected: &str) {
-        self.error(Diagnostic::new(format!(
+        self.error(self.wrong_type(expected));
+    }
+
+    pub(super) fn wrong_type(&self, expected: &str) -> Diagnostic {
+        Diagnostic::new(format!(
             "`{}` is a {}, expected {expected}",
             self.key,
             kind(self.value.get_ref())
-        )));
+        ))
     }
 }
 
@@ -605,7 +616,7 @@ fn kind(value: &DeValue<'_>) -> &'static str {
         DeValue::String(_) => "string",
         DeValue::Integer(_) => "whole number",
         DeValue::Float(_) => "decimal number",
-        DeValue::Boolean(_) => "truth value",
+        DeValue::Boolean(_) => "boolean",
         DeValue::Datetime(_) => "date",
         DeValue::Array(_) => "list",
         DeValue::Table(_) => "table",

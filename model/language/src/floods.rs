@@ -29,9 +29,10 @@ pub(super) fn ban_for(value: &Value<'_>) -> Option<Duration> {
     value.needs(FLOODS_LEVEL, "`ban_for`");
     // The usual advice for durations names milliseconds, which are too short here.
     let duration = |text: &str| {
-        let advice = match text.parse::<u32>() {
-            Ok(number) => format!("write \"{number}s\" or \"{number}min\""),
-            Err(_) => "write one number with s, min or h, such as \"90min\"".into(),
+        let advice = match (text.parse::<u32>(), quantity::from_clock_notation(text)) {
+            (Ok(number), _) => format!("write \"{number}s\" or \"{number}min\""),
+            (_, Some(meant)) => format!("write \"{meant}\""),
+            _ => "write one number with s, min or h, such as \"90min\"".into(),
         };
         quantity::duration(text).map_err(|fault| fault.suggest(advice))
     };
@@ -97,14 +98,14 @@ fn obstacle_to_bans(per: Option<Key>) -> Option<Diagnostic> {
     )
 }
 
-/// Warns at `prefer` if the burst of a host is too small to keep half of it back.
-pub(super) fn check_burst(limit: &Limit, prefer: &Value<'_>, max_members: u32) {
+/// Returns a warning for `prefer` if the burst of a host is too small to keep half of it back.
+pub(super) fn small_burst(limit: &Limit, max_members: u32) -> Option<Diagnostic> {
     let hosts = if limit.is_leased() { max_members } else { 1 };
     let packet = limit.cost.of_largest_packet(limit.overhead_bytes);
     let enough = MIN_PACKETS_OF_HOST * packet * u64::from(hosts);
     let burst = limit.budget.burst.0 >> limit.scale.fraction_bits;
     if burst >= enough {
-        return;
+        return None;
     }
     let [found, enough] = [burst, enough].map(|tokens| counted(tokens, limit.cost));
     let (of_hosts, or_fewer) = match hosts {
@@ -114,11 +115,11 @@ pub(super) fn check_burst(limit: &Limit, prefer: &Value<'_>, max_members: u32) {
             ", or lower `max_members`",
         ),
     };
-    prefer.warning(
+    Some(
         Diagnostic::new(format!(
             "the burst of {found} is less than {MIN_PACKETS_OF_HOST} packets{of_hosts}, and unknown sources get \
              only half of it, so packets that arrive together are dropped below the rate"
         ))
         .suggest(format!("write `burst = \"{enough}\"`{or_fewer}")),
-    );
+    )
 }

@@ -40,6 +40,15 @@ pub fn parse<T: Record>(text: &str) -> serde_json::Result<Vec<T>> {
             let line = text[..records.byte_offset()].matches('\n').count() + 1;
             serde_json::Error::custom(format!("{error} at line {line}"))
         }
+        line if text
+            .lines()
+            .nth(line - 1)
+            .is_some_and(|line| line.trim_start().starts_with(['#', '/'])) =>
+        {
+            serde_json::Error::custom(format!(
+                "JSON has no comments; remove the one at line {line}"
+            ))
+        }
         _ => error,
     })
 }

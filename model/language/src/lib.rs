@@ -22,6 +22,7 @@ pub mod host;
 mod intersection;
 pub mod json_lines;
 mod keyed;
+mod kind;
 mod language;
 mod list;
 mod matching;
@@ -53,11 +54,12 @@ use weir_model::policy::Policy;
 
 pub use document::{Document, Table, Value};
 pub use expiry::expiry_notes;
+pub use kind::FileKind;
 pub use language::{
     LANGUAGE_LEVEL, LIMITS_VERSION, MAX_DESTINATION_PREFIXES, MAX_LISTS, MAX_PORT_RANGES,
     MAX_PREFIXES_PER_LIMIT, MAX_SOURCE_LISTS, MAX_SOURCE_PREFIXES, Scope,
 };
-pub use list::{MAX_LIST_BYTES, MAX_LIST_PREFIXES, list_entries, prefix_list};
+pub use list::{MAX_LIST_BYTES, MAX_LIST_PREFIXES, list_entries, list_text, prefix_list};
 pub use outcome::{NamedList, Need, Outcome};
 pub use policy::too_short_to_forget;
 pub use problem::{Diagnostic, Problem, Severity};

@@ -31,6 +31,7 @@ use crate::{
     syntax::{self, LimitText},
     terms::Terms,
     terms_error::TermsKey,
+    terms_error::TermsWarning,
 };
 
 /// Ten of the shortest leases that a node file allows.
@@ -287,17 +288,31 @@ fn limit(text: LimitText<'_>, max_members: u32, scope: Scope, version: u64) -> O
     let terms = defaults::completed(&text, terms(&text, max_members, scope), version);
     match compile::compile(&terms) {
         Ok((amounts, warnings)) => {
-            for warning in warnings {
+            let mut warnings = Vec::from_iter(
+                warnings
+                    .into_iter()
+                    .map(|warning| (value_of(&text, warning.key()).clone(), warning)),
+            );
+            let prefer = text.prefer.clone().filter(|_| terms.per.is_none());
+            let limit = assembled(text, &terms, amounts);
+            if let Some(prefer) = prefer
+                && let Some(diagnostic) = floods::small_burst(&limit, max_members)
+            {
+                prefer.warning(diagnostic);
+                // The burst that it advises is also enough for these.
+                warnings.retain(|(_, warning)| {
+                    !matches!(
+                        warning,
+                        TermsWarning::MovesWhole { .. } | TermsWarning::NoJumboFrames { .. }
+                    )
+                });
+            }
+            for (value, warning) in warnings {
                 let diagnostic = Diagnostic {
                     message: warning.to_string(),
                     suggestion: warning.suggestion(),
                 };
-                value_of(&text, warning.key()).remark(warning.severity(), diagnostic);
-            }
-            let prefer = text.prefer.clone().filter(|_| terms.per.is_none());
-            let limit = assembled(text, &terms, amounts);
-            if let Some(prefer) = prefer {
-                floods::check_burst(&limit, &prefer, max_members);
+                value.remark(warning.severity(), diagnostic);
             }
             Some(limit)
         }

@@ -219,6 +219,9 @@ pub fn size(text: &str) -> Result<Reading<Size>, Diagnostic> {
 pub fn duration(text: &str) -> Result<Duration, Diagnostic> {
     let complain = || Diagnostic::new(format!("\"{}\" is not a duration", text.escape_debug()));
     let expected = || complain().suggest(format!("write {DURATION_EXAMPLES}"));
+    if let Some(meant) = from_clock_notation(text) {
+        return Err(complain().suggest(format!("write \"{meant}\"")));
+    }
     let number = Number::at_start_of(text);
     let number = number.map_err(|ambiguity| ambiguity.unwrap_or_else(expected))?;
     if number.rest.is_empty() {
@@ -240,6 +243,20 @@ pub fn duration(text: &str) -> Result<Duration, Diagnostic> {
         Fault::Partial => expected(),
     })?;
     Ok(Duration::from_nanos(nanos))
+}
+
+/// Returns the spelling of hours, minutes and seconds: `5min` for `00:05:00`.
+pub(super) fn from_clock_notation(text: &str) -> Option<String> {
+    let parts: Option<Vec<u32>> = text
+        .trim()
+        .split(':')
+        .map(|part| part.parse().ok())
+        .collect();
+    Some(match <[u32; 3]>::try_from(parts?).ok()?.map(u64::from) {
+        [hours, 0, 0] => format!("{hours}h"),
+        [hours, minutes, 0] => format!("{}min", hours * 60 + minutes),
+        [hours, minutes, seconds] => format!("{}s", (hours * 60 + minutes) * 60 + seconds),
+    })
 }
 
 /// Parses a percentage such as `0.5%`, from 0 to 100.

@@ -52,7 +52,14 @@ impl<'d> Value<'d> {
     pub fn string(&self) -> Option<&'d str> {
         let string = self.value.get_ref().as_str();
         if string.is_none() {
-            self.expected("a string");
+            let diagnostic = self.wrong_type("a string");
+            self.error(match self.value.get_ref() {
+                DeValue::Array(_) => diagnostic.suggest("write one string, without the brackets"),
+                DeValue::Table(_) | DeValue::Boolean(_) => {
+                    diagnostic.suggest("write its value in quotation marks, or remove the key")
+                }
+                _ => diagnostic.suggest(format!("write \"{}\"", self.written())),
+            });
         }
         string
     }
@@ -68,8 +75,8 @@ impl<'d> Value<'d> {
         }
     }
 
-    /// Returns the amount that `read` finds in a string. A bare number is also passed to `read`, whose error
-    /// names the missing unit.
+    /// Returns the amount that `read` finds in a string. A bare number, time or boolean is also passed to `read`,
+    /// whose error names the right spelling.
     pub fn amount<T>(
         &self,
         read: impl FnOnce(&str) -> Result<Reading<T>, Diagnostic>,
@@ -77,6 +84,7 @@ impl<'d> Value<'d> {
         let read = match self.value.get_ref() {
             DeValue::Integer(number) => read(number.as_str()),
             DeValue::Float(number) => read(number.as_str()),
+            DeValue::Datetime(_) | DeValue::Boolean(_) => read(self.written()),
             _ => read(self.string()?),
         };
         match read {
@@ -102,7 +110,11 @@ impl<'d> Value<'d> {
 
     /// Returns the meaning of a string that must be one of `words`, ignoring case.
     pub fn one_of<T: Copy>(&self, words: &[(&str, T)]) -> Option<T> {
-        let found = self.string()?;
+        let known = || Vec::from_iter(words.iter().map(|(word, _)| *word));
+        let Some(found) = self.value.get_ref().as_str() else {
+            self.expected(&alternatives(&known()));
+            return None;
+        };
         let same = |(word, _): &&(&str, T)| word.eq_ignore_ascii_case(found.trim());
         if let Some((word, meaning)) = words.iter().find(same) {
             if *word != found {
@@ -110,7 +122,7 @@ impl<'d> Value<'d> {
             }
             return Some(*meaning);
         }
-        let known: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
+        let known = known();
         let diagnostic = Diagnostic::new(format!(
             "`{}` is \"{}\", expected {}",
             self.key,

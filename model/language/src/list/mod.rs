@@ -58,6 +58,12 @@ pub fn list_entries(
     Ok(())
 }
 
+/// Decodes the file of a list, which may have more encodings than other files.
+#[must_use]
+pub fn list_text(file: Vec<u8>) -> String {
+    encoding::text(file)
+}
+
 /// Sorts prefixes, and removes those that others cover.
 fn widest(mut prefixes: Vec<Prefix>) -> Vec<Prefix> {
     prefixes.sort_unstable();

@@ -137,8 +137,10 @@ impl Amount {
 fn unknown_unit(number: &Number<'_>) -> Diagnostic {
     let found = number.rest;
     let diagnostic = Diagnostic::new(format!("unknown unit \"{}\"", found.escape_debug()));
-    diagnostic.suggest(match closest(found, ["requests", "tokens"]) {
-        Some(meant) => format!("did you mean \"{meant}\"?"),
+    // A prefix such as the "k" of "1.5k reqests" stays in the advice.
+    let (prefix, name) = found.split_at(found.rfind(' ').map_or(0, |space| space + 1));
+    diagnostic.suggest(match closest(name, ["requests", "tokens"]).filter(|meant| *meant != name) {
+        Some(meant) => format!("did you mean \"{}{meant}\"?", prefix.escape_debug()),
         None if unit::Unit::of(found).is_ok() => {
             "limits on the packets that a host receives have a file of their own; Weir does not have this for \
              downloads, so let a proxy in front pace responses"

@@ -34,7 +34,7 @@ const REPLACED: [&str; 7] = [
     "proxy-authorization",
     "x-real-ip",
 ];
-/// The start of the names of headers that pass only if the host file lists them in `trusted_headers`.
+/// The start of the names of headers that pass only if the gate file lists them in `trusted_headers`.
 pub const FORWARDED_PREFIX: &str = "x-forwarded-";
 /// The type of a body for which the file states none.
 pub(super) const DEFAULT_CONTENT_TYPE: &str = "text/plain; charset=utf-8";

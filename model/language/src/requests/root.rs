@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{Diagnostic, Document, Outcome, Problem, Table};
 
-/// Keys that only a requests file has, with a plural that people write by mistake. The host file of a gate has
+/// Keys that only a requests file has, with a plural that people write by mistake. The gate file has
 /// `[services]`, so only `[[services]]` is such a mistake.
 const OWN_KEYS: [&str; 4] = ["route", "routes", "service", "auth"];
 /// The same for tables. A stray `action = "drop"` is more likely meant for a packet limit.
@@ -94,8 +94,8 @@ fn read(mut root: Table<'_>, scope: Scope) -> Option<Requests> {
             "the file has no [[route]]: every request would get 404",
         ));
     }
-    root.misplaced(&[("host", "[defaults]"), ("fleet", "the limits file")]);
-    root.finish_with(absent_feature);
+    root.misplaced(&[("host", "[defaults]"), ("fleet", "the packet limits file")]);
+    root.finish_with(|key| setting_of_gate(key).or_else(|| absent_feature(key)));
     let ((auth_names, auths), (service_names, services)) = (auths?, services?);
     let ((route_names, routes), (_, limits)) = (routes?, limits?);
     let mut actions = actions?;
@@ -135,6 +135,19 @@ fn read(mut root: Table<'_>, scope: Scope) -> Option<Requests> {
     overlaps::check_methods(&requests, &places);
     surprises::check(&requests, &places);
     Some(requests)
+}
+
+/// Returns the advice for a key that belongs to one host, and not to the policy.
+fn setting_of_gate(key: &str) -> Option<String> {
+    let advice = match key {
+        "listen" | "port" | "bind" => {
+            "run `weir gate FILE --listen ADDRESS`, or write `listen` in [http] of the gate file"
+        }
+        "http" | "https" | "client" | "peers" | "api" | "admin" | "log" | "state_dir"
+        | "secrets" | "workers" => "write it in the gate file, which `--config` names",
+        _ => return None,
+    };
+    Some(advice.to_owned())
 }
 
 /// Reads `version`. After an error the rest of the file is checked as the newest version.

@@ -11,11 +11,11 @@ const FEATURES: [(&[&str], &str); 8] = [
             "oidc",
             "oauth2",
         ],
-        "for logins, put a login proxy in front, and list its headers in `trusted_headers` of the host file",
+        "for logins, put a login proxy in front, and list its headers in `trusted_headers` of the gate file",
     ),
     (
         &["acme", "letsencrypt", "auto_https", "autocert"],
-        "let certbot or cert-manager write the files in `certificates` of the host file",
+        "let certbot or cert-manager write the files in `certificates` of the gate file",
     ),
     (
         &[
@@ -27,7 +27,7 @@ const FEATURES: [(&[&str], &str); 8] = [
             "ssl_verify_client",
             "mtls",
         ],
-        "let a proxy in front check client certificates, and list its header in `trusted_headers` of the host file",
+        "let a proxy in front check client certificates, and list its header in `trusted_headers` of the gate file",
     ),
     (
         &["regex", "regexp", "path_regex", "path_regexp", "rewrite"],

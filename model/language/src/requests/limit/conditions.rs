@@ -118,7 +118,7 @@ fn searched_text(value: &Value<'_>) -> Option<String> {
     Some(text.to_lowercase())
 }
 
-/// Points out a header that reaches the limits only if the host files list it.
+/// Points out a header that reaches the limits only if the gate files list it.
 pub(super) fn note_trusted_header(name: &str, place: &Value<'_>) {
     if name.starts_with(headers::FORWARDED_PREFIX) {
         place.needs(BLOCKS_LEVEL, &format!("`{name}` in a limit"));
@@ -128,7 +128,7 @@ pub(super) fn note_trusted_header(name: &str, place: &Value<'_>) {
                 "\"{name}\" reaches this limit only from a trusted proxy"
             ))
             .suggest(format!(
-                "make sure that each host file has `trusted_headers = [\"{name}\"]` in [client]"
+                "make sure that each gate file has `trusted_headers = [\"{name}\"]` in [client]"
             )),
         );
     }
@@ -143,7 +143,7 @@ pub(super) fn readable_header(text: &str, version: Version) -> Result<String, Di
             "write `per = [\"host\"]`, or name routes that have a `host`"
         }
         "forwarded" | "x-forwarded-for" | "x-real-ip" => {
-            "write `per = [\"address\"]` or `from`, and list your proxies in `trusted_proxies` of the host file"
+            "write `per = [\"address\"]` or `from`, and list your proxies in `trusted_proxies` of the gate file"
         }
         other if headers::is_always_replaced(other) => "use another header, or a route of its own",
         other if other != name && headers::is_replaced(other) => "write \"-\" for \"_\"",

@@ -59,6 +59,13 @@ fn element(value: &Value<'_>) -> Option<ListedEndpoint> {
             weight: ListedEndpoint::DEFAULT_WEIGHT,
         });
     }
+    if value.is_integer() {
+        value.error(
+            Diagnostic::new("an endpoint is a URL, not a number")
+                .suggest(format!("write \"http://127.0.0.1:{}\"", value.written())),
+        );
+        return None;
+    }
     value.needs(APPLICATIONS_LEVEL, "an endpoint with `url` and `weight`");
     let mut table = value.table()?;
     let location = table.required("url", "\"http://192.0.2.7:8080\"");
@@ -94,8 +101,20 @@ fn location(text: &str) -> Result<Location, Diagnostic> {
         (endpoint, "" | "/") => Ok(Location::Network(endpoint)),
         (_, path) => {
             let server = text.strip_suffix(path).unwrap_or(text);
-            Err(Diagnostic::new("this URL must not have a path")
-                .suggest(format!("write \"{server}\"")))
+            let prefix = path
+                .split(['?', '#'])
+                .next()
+                .unwrap_or_default()
+                .trim_end_matches('/');
+            Err(
+                Diagnostic::new("this URL must not have a path").suggest(match prefix {
+                    "" => format!("write \"{server}\""),
+                    _ => format!(
+                        "write \"{server}\", and `add_prefix = \"{}\"` in its routes",
+                        prefix.escape_debug()
+                    ),
+                }),
+            )
         }
     }
 }

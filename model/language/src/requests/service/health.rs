@@ -40,7 +40,7 @@ pub(super) fn read(
     let host = table.optional_as("host", |value| value.parsed(host));
     table.misplaced(&[(
         "interval",
-        "the host file, as `check_interval` in [timeouts]",
+        "the gate file, as `check_interval` in [timeouts]",
     )]);
     table.finish();
     Some(HealthCheck {

@@ -1,0 +1,212 @@
+//! Tells the kind of a text, valid or not, from the keys that only one kind has.
+
+use std::net::IpAddr;
+
+use toml::de::{DeTable, DeValue};
+
+use super::FileKind;
+use crate::{
+    decoded,
+    experiment::is_experiment_file,
+    quantity,
+    requests::{
+        amount::{self, Counted},
+        is_requests_file,
+    },
+};
+
+const NODE_KEYS: [&str; 14] = [
+    "interfaces",
+    "zookeeper",
+    "grpc",
+    "coordinator",
+    "timing",
+    "xdp",
+    "management",
+    "locks",
+    "otlp",
+    "node.id",
+    "node.name",
+    "node.zone",
+    "node.weight",
+    "admin.socket",
+];
+const GATE_KEYS: [&str; 14] = [
+    "requests",
+    "secrets",
+    "workers",
+    "https",
+    "client",
+    "timeouts",
+    "services.socket_directories",
+    "peers",
+    "ratelimit",
+    "api",
+    "log",
+    "node.socket",
+    "admin.listen",
+    "admin.token_file",
+];
+/// Keys of both. They are enough for a gate, but not for a node.
+const HOST_KEYS: [&str; 5] = ["http", "state_dir", "admin", "node", "services"];
+const PACKET_LIMIT_KEYS: [&str; 7] = [
+    "proto",
+    "ports",
+    "to",
+    "from",
+    "to_file",
+    "from_file",
+    "block",
+];
+const REQUEST_LIMIT_KEYS: [&str; 4] = ["quota", "concurrent", "routes", "actions"];
+
+impl FileKind {
+    /// The number of bytes at the start of a file that nearly always show its kind.
+    pub const START_BYTES: usize = 64 << 10;
+
+    /// Returns the kind of a text; `None` if nothing in it belongs to one.
+    #[must_use]
+    pub fn of(text: &str) -> Option<Self> {
+        kinds(text).first().copied()
+    }
+
+    /// Returns the kind that the first bytes of a file show.
+    #[must_use]
+    pub fn of_start(bytes: &[u8]) -> Option<Self> {
+        let start = &bytes[..bytes.len().min(Self::START_BYTES)];
+        // The cut may divide a character, and a list may have another encoding.
+        let text =
+            decoded(start.to_vec()).unwrap_or_else(|_| String::from_utf8_lossy(start).into_owned());
+        Self::of(if start.len() < Self::START_BYTES {
+            &text
+        } else {
+            whole_lines(&text)
+        })
+    }
+}
+
+/// Returns all kinds of which a text has keys, the most likely first.
+pub(super) fn kinds(text: &str) -> Vec<FileKind> {
+    if text.len() > FileKind::START_BYTES {
+        let found = in_whole(whole_lines(
+            &text[..text.floor_char_boundary(FileKind::START_BYTES)],
+        ));
+        if !found.is_empty() {
+            return found;
+        }
+    }
+    in_whole(text)
+}
+
+/// Leaves out a last line that was cut, unless it is the only one.
+fn whole_lines(text: &str) -> &str {
+    text.rsplit_once('\n').map_or(text, |(lines, _)| lines)
+}
+
+fn in_whole(text: &str) -> Vec<FileKind> {
+    let mut lines = text
+        .lines()
+        .map(str::trim)
+        .filter(|line| !line.is_empty() && !line.starts_with(['#', ';']) && *line != "---");
+    let Some(first) = lines.next() else {
+        return Vec::new();
+    };
+    if first.starts_with('{') {
+        return Vec::from_iter(of_json(text));
+    }
+    if ["domain:", "descriptors:"]
+        .iter()
+        .any(|key| first.starts_with(key))
+    {
+        return vec![FileKind::Descriptors];
+    }
+    // The first line of a list may be a header, which has none of TOML's signs.
+    let second = lines.next().filter(|_| !first.contains(['=', ']']));
+    if [first].into_iter().chain(second).any(is_entry_of_list) {
+        return vec![FileKind::PrefixList];
+    }
+    of_toml(text)
+}
+
+/// Returns true if a line has an address before its comment, and is no setting of TOML or YAML.
+fn is_entry_of_list(line: &str) -> bool {
+    let entry = line.split(['#', ';']).next().unwrap_or_default();
+    let mut words =
+        entry.split(|letter: char| !letter.is_ascii_alphanumeric() && !".:".contains(letter));
+    !entry.contains('=')
+        && !entry.contains(": ")
+        && words.any(|word| word.parse::<IpAddr>().is_ok())
+}
+
+fn of_json(text: &str) -> Option<FileKind> {
+    // Access logs and usage records name customers too.
+    let is_log = text.contains("\"time\"");
+    let marks = [
+        ("\"weir backup\"", FileKind::Backup),
+        ("\"sha256\"", FileKind::Keys),
+        ("\"descriptors\"", FileKind::Descriptors),
+        ("\"customer\"", FileKind::Overrides),
+        ("refixes\"", FileKind::PrefixList),
+        ("cidr", FileKind::PrefixList),
+        ("\"addresses\"", FileKind::PrefixList),
+    ];
+    marks
+        .into_iter()
+        .find(|(mark, _)| !is_log && text.contains(mark))
+        .map(|(_, kind)| kind)
+}
+
+fn of_toml(text: &str) -> Vec<FileKind> {
+    let root = DeValue::Table(DeTable::parse_recoverable(text).0.into_inner());
+    let limits = find(&root, "limit").and_then(DeValue::as_array);
+    let has_limit_of = |kind| {
+        limits.is_some_and(|limits| {
+            limits
+                .iter()
+                .any(|limit| of_limit(limit.get_ref()) == Some(kind))
+        })
+    };
+    let fleet = find(&root, "fleet");
+    let is_for_packets = has_limit_of(FileKind::Packets)
+        || fleet.is_some_and(DeValue::is_table)
+        || has_any(&root, &["bans"]);
+    let is_for_requests = is_requests_file(text)
+        || !is_for_packets && (has_limit_of(FileKind::Requests) || has_any(&root, &["defaults"]));
+    let is_for_node = fleet.is_some_and(DeValue::is_str) || has_any(&root, &NODE_KEYS);
+    let is_for_gate = has_any(&root, &GATE_KEYS);
+    let is_for_either = !is_for_node && !is_for_gate && has_any(&root, &HOST_KEYS);
+    let kinds = [
+        (FileKind::Experiment, is_experiment_file(text)),
+        (FileKind::Requests, is_for_requests),
+        (FileKind::Packets, is_for_packets),
+        (FileKind::Gate, is_for_either),
+        (FileKind::Node, is_for_node || is_for_either),
+        (FileKind::Gate, is_for_gate),
+    ];
+    kinds
+        .into_iter()
+        .filter_map(|(kind, is_present)| is_present.then_some(kind))
+        .collect()
+}
+
+fn of_limit(limit: &DeValue<'_>) -> Option<FileKind> {
+    let rate = find(limit, "rate")
+        .and_then(DeValue::as_str)
+        .unwrap_or_default();
+    if has_any(limit, &PACKET_LIMIT_KEYS) || quantity::rate(rate).is_ok() {
+        return Some(FileKind::Packets);
+    }
+    let counts_requests = rate.contains("request") || amount::rate(rate, Counted::Cost).is_ok();
+    (counts_requests || has_any(limit, &REQUEST_LIMIT_KEYS)).then_some(FileKind::Requests)
+}
+
+fn has_any(table: &DeValue<'_>, paths: &[&str]) -> bool {
+    paths.iter().any(|path| find(table, path).is_some())
+}
+
+/// Returns the value at a path such as `node.id`.
+fn find<'v, 't>(table: &'v DeValue<'t>, path: &str) -> Option<&'v DeValue<'t>> {
+    path.split('.').try_fold(table, |value, key| {
+        Some(value.as_table()?.get(key)?.get_ref())
+    })
+}
