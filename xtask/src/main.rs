@@ -17,6 +17,7 @@ mod output;
 mod package;
 mod programs;
 mod release;
+mod release_number;
 mod selection;
 mod setup;
 mod shell;
@@ -83,6 +84,10 @@ enum Chore {
     ///
     /// Example: cargo xtask release
     Release(release::Options),
+    /// Copy the release's number from `Cargo.toml` into the chart, the images and the documents
+    ///
+    /// Example: cargo xtask version
+    Version,
     /// Generate the manifests of `deploy/kubernetes` from the Helm chart
     ///
     /// Example: cargo xtask manifests
@@ -230,6 +235,7 @@ fn run(chore: Chore) -> Result<bool> {
         }
         Chore::Package(options) => package::run(&options).map(|_| true),
         Chore::Release(options) => release::run(&options).map(|()| true),
+        Chore::Version => release_number::write().map(|()| true),
         Chore::Manifests => chart::write_manifests().map(|()| true),
         Chore::Sim(forwarded) => programs::become_pure("weir-sim", &forwarded.arguments, false),
         Chore::Model(forwarded) => {

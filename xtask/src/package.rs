@@ -1,4 +1,4 @@
-//! Builds the Debian package: programs, units, manual pages, examples.
+//! Builds the Debian package: programs, units, the manual, examples.
 
 use std::{
     fs::{self, File},
@@ -36,11 +36,21 @@ const UNITS: [&str; 5] = [
     "weir-gate-api.socket",
     "weir-unlock-reboot.service",
 ];
-/// The place of the gate's host file, which the operator may change.
+/// The place of the gate file, which the operator may change.
 const HOST_FILE: &str = "etc/weir/gate.toml";
 /// The libraries of the programs for arm64, in the versions of Debian 12, whose cross compiler links them.
 /// `dpkg-shlibdeps` could find lower bounds only where those packages are installed.
 const ARM64_LIBRARIES: &str = "libc6 (>= 2.36), libgcc-s1 (>= 12)";
+/// The manual, with the files to which it links. They keep their paths below `/usr/share/doc/weir`.
+const DOCUMENTS: [&str; 7] = [
+    "README.md",
+    "CHANGELOG.md",
+    "SECURITY.md",
+    "ARCHITECTURE.md",
+    "CONTRIBUTING.md",
+    "docs",
+    "deploy",
+];
 /// Scripts in `deploy/debian`.
 const SCRIPTS: [&str; 4] = ["preinst", "postinst", "prerm", "postrm"];
 
@@ -105,6 +115,7 @@ impl Tree {
         self.add_programs(built, strip)?;
         self.add_manual(runnable)
             .context("cannot generate manual pages and completions")?;
+        self.add_documents()?;
         self.add_deployment()
     }
 
@@ -141,6 +152,29 @@ impl Tree {
         for (name, place) in COMPLETIONS {
             let script = shell::output(program("weir").args(["completions", name]))?;
             fs::write(self.place(place)?, script)?;
+        }
+        Ok(())
+    }
+
+    fn add_documents(&self) -> Result<()> {
+        // A clone may have keys and data that git ignores. Sources without git have none.
+        let listed = shell::listed_files().ok();
+        for document in DOCUMENTS {
+            let source = shell::root().join(document);
+            let files = match source.is_dir() {
+                true => Vec::from_iter(
+                    files_below(&source)?
+                        .iter()
+                        .map(|file| format!("{document}/{}", file.display())),
+                ),
+                false => vec![document.to_owned()],
+            };
+            for file in files
+                .iter()
+                .filter(|file| listed.as_ref().is_none_or(|listed| listed.contains(file)))
+            {
+                self.copy(file, &format!("usr/share/doc/weir/{file}"))?;
+            }
         }
         Ok(())
     }

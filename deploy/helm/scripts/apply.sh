@@ -18,9 +18,9 @@ apply() {
     differences=$(weir diff --json "$1") || return
     [[ $differences =~ \"version\":([0-9]+) ]] && version=${BASH_REMATCH[1]}
     if ((version > 0)) && [[ $mode == missing || $differences == *'"changes":[]'* ]]; then
-        echo "$1: version $version stays in force"
+        echo "$1: revision $version stays in force"
     elif is_placeholder "$1" && [[ $differences == *'"change":"removed"'* ]]; then
-        echo "$1: the values have only the placeholder, so version $version stays in force"
+        echo "$1: the values have only the placeholder, so revision $version stays in force"
     else
         weir apply --expected-version "$version" "$1"
     fi

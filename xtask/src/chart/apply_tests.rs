@@ -55,8 +55,8 @@ fn a_placeholder_removes_nothing() {
             ("missing", &placeholder, FIRST, "--expected-version 0"),
             ("changed", &extended, REMOVED, "--expected-version 7"),
             ("changed", "", REMOVED, "--expected-version 7"),
-            ("changed", &extended, SAME, ": version 7 stays"),
-            ("missing", &extended, CHANGED, ": version 7 stays"),
+            ("changed", &extended, SAME, ": revision 7 stays"),
+            ("missing", &extended, CHANGED, ": revision 7 stays"),
         ] {
             let (code, output) = run(mode, file, differences, "");
             assert_eq!(code, Some(0), "{output}");

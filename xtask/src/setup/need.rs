@@ -176,6 +176,7 @@ impl Need {
                 ("libcurator-discovery-java", "/usr/share/java/curator-x-discovery.jar", "registrations of Java services"),
                 ("libcurator-recipes-java", "/usr/share/java/curator-recipes.jar", "locks of Java services"),
                 ("python3-kazoo", "/usr/lib/python3/dist-packages/kazoo", "locks of Python services"),
+                ("python3-jsonschema", "/usr/lib/python3/dist-packages/jsonschema", "validates examples under the schemas"),
                 ("python3-grpcio", "/usr/lib/python3/dist-packages/grpc", "locks through the daemon's socket"),
                 ("python3-protobuf", "/usr/lib/python3/dist-packages/google/protobuf", "the messages of that socket"),
                 ("protobuf-compiler", "protoc", "compiles those messages for Python"),

@@ -1,17 +1,19 @@
 //! Tests and sections that documents and alert rules name.
 
-use super::{Finding, files::Files};
+use std::collections::BTreeMap;
 
-const SECURITY: &str = "SECURITY.md";
+use super::{Finding, files::Files, links::anchor};
+
+const ATTACKS: &str = "docs/internals/attacks.md";
 const RULES: &str = "deploy/prometheus/alerts.yml";
 const TESTS: &str = "deploy/prometheus/alerts.test.yml";
 const RUNBOOK: &str = "docs/runbook.md";
 
-/// Checks that every attack in `SECURITY.md` has an existing test. The last column of each row names tests as
+/// Checks that every attack on their page has an existing test. The last column of each row names tests as
 /// `file::test`, or as `test` for the same file.
 pub(super) fn check_attacks(files: &Files) -> Finding {
     let (mut attacks, mut problems) = (0, Vec::new());
-    for row in rows_of_attacks(files.text(SECURITY)) {
+    for row in rows_of_attacks(files.text(ATTACKS)) {
         attacks += 1;
         let cells: Vec<&str> = row.trim_matches('|').split('|').collect();
         let tests = cells.last().copied().unwrap_or_default();
@@ -28,11 +30,11 @@ pub(super) fn check_attacks(files: &Files) -> Finding {
             if is_run(source, name) {
                 named += 1;
             } else {
-                problems.push(format!("{SECURITY}: test {test} does not exist"));
+                problems.push(format!("{ATTACKS}: test {test} does not exist"));
             }
         }
         if named == 0 {
-            problems.push(format!("{SECURITY}: no test for {}", cells[0].trim()));
+            problems.push(format!("{ATTACKS}: no test for {}", cells[0].trim()));
         }
     }
     (attacks, problems)
@@ -63,11 +65,12 @@ fn is_run(text: &str, name: &str) -> bool {
 /// Checks that every alert has a test in which it fires, one in which it does not, and a section in the
 /// runbook. `promtool` has parsed the files already, so lines are enough.
 pub(super) fn check_alerts(files: &Files) -> Finding {
-    let headings = files
+    let sections = files
         .text(RUNBOOK)
-        .lines()
-        .filter(|line| line.starts_with('#'));
-    let sections: Vec<String> = headings.map(anchor).collect();
+        .split("\n## ")
+        .skip(1)
+        .filter_map(|section| section.split_once('\n'));
+    let sections = BTreeMap::from_iter(sections.map(|(heading, text)| (anchor(heading), text)));
     let mut problems = Vec::new();
     let rules = files.text(RULES).split("- alert: ").skip(1);
     for rule in rules.clone() {
@@ -85,13 +88,16 @@ pub(super) fn check_alerts(files: &Files) -> Finding {
             let (section, _) = rest.split_once('"')?;
             section.strip_prefix(RUNBOOK)?.strip_prefix('#')
         });
-        let has_section = section.is_some_and(|section| sections.iter().any(|one| one == section));
-        let is_mentioned = files.text(RUNBOOK).contains(&format!("`{name}`"));
+        let text = section.and_then(|section| sections.get(section));
+        let is_mentioned = text.is_none_or(|text| text.contains(&format!("`{name}`")));
         for (holds, problem) in [
             (!fires.is_empty(), "has no test in which it fires"),
             (!quiet.is_empty(), "has no test in which it does not fire"),
-            (has_section, "has no link to a section of the runbook"),
-            (is_mentioned, "is not mentioned in the runbook"),
+            (text.is_some(), "has no link to a section of the runbook"),
+            (
+                is_mentioned,
+                "is not mentioned in its section of the runbook",
+            ),
         ] {
             if !holds {
                 problems.push(format!("{name} {problem}"));
@@ -99,14 +105,6 @@ pub(super) fn check_alerts(files: &Files) -> Finding {
         }
     }
     (rules.count(), problems)
-}
-
-/// Returns the anchor of a heading.
-fn anchor(heading: &str) -> String {
-    let words = heading.trim_start_matches('#').trim().to_lowercase();
-    let kept = |letter: &char| letter.is_alphanumeric() || " -_".contains(*letter);
-    let anchor: String = words.chars().filter(kept).collect();
-    anchor.replace(' ', "-")
 }
 
 #[cfg(test)]
@@ -123,7 +121,7 @@ mod tests {
             let source = "#[test]\nfn one() {}\n\n#[tokio::test]\n// Slow.\nasync fn other() {}\nfn help() {}\n\
                           #[test]\n#[ignore]\nfn later() {}\n";
             let (attacks, problems) =
-                check_attacks(&[(SECURITY, table.as_str()), ("a/b.rs", source)].into());
+                check_attacks(&[(ATTACKS, table.as_str()), ("a/b.rs", source)].into());
             assert_eq!(attacks, 1);
             problems.len()
         };
@@ -141,7 +139,7 @@ mod tests {
         const RULE: &str = "- alert: Down\n  runbook: \"docs/runbook.md#it-is-down-gone\"\n";
         const TEST: &str =
             "- { alertname: Down, exp_alerts: [] }\n- alertname: Down\n  exp_alerts:\n";
-        const SECTION: &str = "| `Down` |\n## It is down (`gone`)\n";
+        const SECTION: &str = "| `Down` |\n## It is down (`gone`)\n`Down`: start it.";
         let problems = |rules: &str, tests: &str, runbook: &str| {
             let files = Files::from([(RULES, rules), (TESTS, tests), (RUNBOOK, runbook)]);
             check_alerts(&files).1.len()
@@ -151,7 +149,7 @@ mod tests {
         assert_eq!(problems(RULE, &TEST.replace("Down", "Downs"), SECTION), 2);
         assert_eq!(problems(RULE, &TEST.replace("[]", "[1]"), SECTION), 1);
         assert_eq!(problems(RULE, TEST, "| `Down` |\n## It is down\n"), 1);
-        assert_eq!(problems(RULE, TEST, &SECTION.replace("`Down`", "")), 1);
+        assert_eq!(problems(RULE, TEST, &SECTION.replace("`Down`:", "")), 1);
         assert_eq!(problems("- alert: Down\n", TEST, SECTION), 1);
         assert_eq!(check_alerts(&Files::default()).0, 0);
     }

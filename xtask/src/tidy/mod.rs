@@ -7,6 +7,7 @@ mod crates;
 mod documents;
 mod features;
 mod files;
+mod links;
 mod test_programs;
 mod text;
 
@@ -14,7 +15,7 @@ use anyhow::Result;
 
 pub(crate) use self::test_programs::begins_test;
 use self::{crates::Crates, files::Files};
-use crate::{metadata, output, tally::Tally};
+use crate::{metadata, output, release_number, shell, tally::Tally};
 
 /// Number of checked items, and a line for each problem.
 type Finding = (usize, Vec<String>);
@@ -29,6 +30,11 @@ pub(crate) fn run() -> Result<bool> {
 /// Runs all checks and counts the results.
 pub(crate) fn tally() -> Result<Tally> {
     let files = Files::tracked()?;
+    let paths = Vec::from_iter(
+        shell::listed_files()?
+            .into_iter()
+            .filter(|path| shell::root().join(path).exists()),
+    );
     let metadata = metadata::read()?;
     let crates = Crates::read(&metadata, &files);
     let mut checks: Vec<(&str, Finding)> = vec![
@@ -56,6 +62,14 @@ pub(crate) fn tally() -> Result<Tally> {
         (
             "targets without a harness have no tests",
             test_programs::check_disabled(&metadata, &files),
+        ),
+        (
+            "links and anchors exist, and the manual lists its pages",
+            links::check(&files, &paths),
+        ),
+        (
+            "files name the release of Cargo.toml",
+            release_number::check(&files.0),
         ),
         ("attacks have tests", documents::check_attacks(&files)),
         (

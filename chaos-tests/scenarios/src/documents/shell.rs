@@ -119,7 +119,7 @@ impl Drop for Shell {
 fn typed(command: &str) -> String {
     let endless = LONG_RUNNING
         .iter()
-        .find(|(begin, _)| command.starts_with(begin));
+        .find(|(begin, _)| command.starts_with(begin) && !command.contains(" --print"));
     if let Some((_, ready)) = endless {
         return format!(
             "eval {command}' &'\njob=$!; going_on=\"$going_on $job\"\n\

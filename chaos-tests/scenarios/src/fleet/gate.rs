@@ -29,7 +29,7 @@ pub(super) struct Gate {
 }
 
 impl Gate {
-    /// Writes the host file of a gate that takes customers' addresses from `client`.
+    /// Writes the gate file that takes customers' addresses from `client`.
     pub(super) fn configure(directory: &Path, site: &Site, client: &Site) -> Result<Self> {
         let gate = Self {
             directory: directory.to_owned(),

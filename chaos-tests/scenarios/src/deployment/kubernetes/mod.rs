@@ -51,9 +51,9 @@ pub(crate) fn test(
         }
         docker::make_images(&sandbox, &[])?;
         terminal.run_all(&[
-            "docker tag weir:0.4.{0,1}",
-            "docker tag weir-ratelimit:0.4.{0,1}",
-            "load_images weir{,-ratelimit}:0.4.{0,1} weir-zookeeper:3.8",
+            "docker tag weir:0.4.0 weir:next",
+            "docker tag weir-ratelimit:0.4.0 weir-ratelimit:next",
+            "load_images weir:0.4.0 weir-ratelimit:0.4.0 weir{,-ratelimit}:next weir-zookeeper:3.8",
         ])
     })?;
     let service = Service::at(sandbox.network(), ROUTER)?;

@@ -5,7 +5,7 @@ use anyhow::Result;
 use super::READY;
 use crate::deployment::terminal::Terminal;
 
-/// Breaks the host file of a running gate.
+/// Breaks the gate file of a running gate.
 pub(super) fn of_gate(machine: &mut Terminal) -> Result<()> {
     machine.run("cp /etc/weir/gate.toml good.toml")?;
     // `--check` finds the first error, and only the new process finds the second.

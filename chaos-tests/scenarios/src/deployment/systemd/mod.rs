@@ -126,7 +126,7 @@ fn log_in(sandbox: &Sandbox, number: usize) -> Result<Terminal> {
 fn form_fleet(machines: &mut [Terminal; 3]) -> Result<()> {
     TUTORIAL.follow_on("1. Install the package", machines)?;
     for machine in machines.iter_mut() {
-        // Older packages have no host file.
+        // Older packages have no gate file.
         machine.run(r#"mkdir -p /etc/weir; [ -e /etc/weir/gate.toml ] || echo 'http.listen = "[::]:80"' >/etc/weir/gate.toml"#)?;
     }
     TUTORIAL.follow_on("2. Start ZooKeeper", &mut machines[..2])?;
