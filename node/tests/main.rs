@@ -17,6 +17,7 @@ mod observe;
 mod privileges;
 mod registry;
 mod run_reload;
+mod schema;
 mod secured;
 mod secured_support;
 mod sick_host;

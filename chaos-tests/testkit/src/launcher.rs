@@ -1,4 +1,4 @@
-//! The host file and the command of a `weir-gate`.
+//! The gate file and the command of a `weir-gate`.
 
 use std::{
     collections::BTreeMap,
@@ -16,13 +16,13 @@ use serde_json::Value;
 
 use crate::{Process, program, wait_until};
 
-/// The settings of a gate. Its directory always has them as the host file `gate.toml`.
+/// The settings of a gate. Its directory always has them as the gate file `gate.toml`.
 #[derive(Debug)]
 pub struct GateLauncher {
     directory: PathBuf,
     /// The program, unless it is the one that was built with the caller.
     program: Option<PathBuf>,
-    /// The keys of the host file, such as `http.listen`, with their values as TOML.
+    /// The keys of the gate file, such as `http.listen`, with their values as TOML.
     settings: BTreeMap<String, String>,
     /// The gate's whole environment.
     variables: BTreeMap<String, String>,
@@ -44,18 +44,18 @@ impl GateLauncher {
         launcher
     }
 
-    /// Sets a key of the host file to a TOML value: `set("http.redirect", "true")`.
+    /// Sets a key of the gate file to a TOML value: `set("http.redirect", "true")`.
     pub fn set(&mut self, key: &str, value: &str) {
         self.settings.insert(key.to_owned(), value.to_owned());
         self.write_host_file();
     }
 
-    /// Sets a key of the host file to a string.
+    /// Sets a key of the gate file to a string.
     pub fn set_text(&mut self, key: &str, text: &str) {
         self.set(key, &format!("{text:?}"));
     }
 
-    /// Sets a key of the host file to a path.
+    /// Sets a key of the gate file to a path.
     pub fn set_path(&mut self, key: &str, path: &Path) {
         self.set_text(key, &path.to_string_lossy());
     }
@@ -90,7 +90,7 @@ impl GateLauncher {
         self.set_variable("TMPDIR", &std::env::temp_dir().to_string_lossy());
     }
 
-    /// Removes a key of the host file.
+    /// Removes a key of the gate file.
     pub fn remove(&mut self, key: &str) {
         self.settings.remove(key);
         self.write_host_file();
@@ -126,13 +126,13 @@ impl GateLauncher {
         self.directory.join("gate.toml")
     }
 
-    /// Replaces the host file in one step.
+    /// Replaces the gate file in one step.
     fn write_host_file(&self) {
         let lines = self.settings.iter();
         let lines = lines.map(|(key, value)| format!("{key} = {value}\n"));
         let next = self.directory.join("gate.toml.next");
-        fs::write(&next, lines.collect::<String>()).expect("a host file");
-        fs::rename(next, self.host_file()).expect("a host file");
+        fs::write(&next, lines.collect::<String>()).expect("a gate file");
+        fs::rename(next, self.host_file()).expect("a gate file");
     }
 }
 

@@ -9,6 +9,7 @@ mod operation;
 mod proxy;
 mod recipes;
 mod routing;
+mod schema;
 mod services;
 mod support;
 mod throttling;

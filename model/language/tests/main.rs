@@ -2,8 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "support code fails its test by a panic")]
 
+mod advice;
 mod drafts;
 mod experiment;
+mod file_kinds;
 mod hot_keys;
 mod limits_file;
 mod limits_file_data_plane;
@@ -27,4 +29,5 @@ mod requests_overrides;
 mod requests_routes;
 mod requests_services;
 mod requests_versions;
+mod schemas;
 mod splits;
