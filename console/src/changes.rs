@@ -57,6 +57,7 @@ impl Changes {
         html! {
             main #figures data-slow {
                 h1 { "Changes" }
+                (crate::rejected::notices(&[]))
                 @for problem in &problems { p.notice { (text(problem)) } }
                 p.quiet {
                     @match host {

@@ -15,6 +15,7 @@ mod frame;
 mod kept;
 mod query;
 mod recorder;
+mod rejected;
 mod requests;
 mod routes;
 mod source;
@@ -29,3 +30,4 @@ pub use self::{
     routes::{UPDATE_PERIOD, routes},
     source::{Document, Source},
 };
+pub use rejected::rejected_files;

@@ -11,6 +11,7 @@ mod lists;
 mod nodes;
 mod overview;
 pub(crate) mod problems;
+pub(crate) mod rejected;
 mod requests;
 mod routes;
 mod status;

@@ -756,6 +756,23 @@ tests:
               description: "They wait in its memory, and are lost if it stops."
               runbook: "docs/runbook.md#usage-is-not-recorded"
 
+  - name: "WeirFileRejected"
+    interval: 10s
+    input_series:
+      - { series: 'weir_file_rejected{fleet="eu",instance="a",file="/etc/weir/edge.toml"}', values: "0x5 1x20 0x10" }
+      - { series: 'weir_file_rejected{fleet="eu",instance="a",file="/etc/weir/edge.keys"}', values: "0x40" }
+    alert_rule_test:
+      - { eval_time: 2m30s, alertname: WeirFileRejected, exp_alerts: [] }
+      - { eval_time: 5m30s, alertname: WeirFileRejected, exp_alerts: [] }
+      - eval_time: 3m30s
+        alertname: WeirFileRejected
+        exp_alerts:
+          - exp_labels: { severity: ticket, fleet: eu, instance: a, file: /etc/weir/edge.toml }
+            exp_annotations:
+              summary: "eu: a cannot use /etc/weir/edge.toml"
+              description: "The last edit is not in force, and the next start may fail. `weir status` there and the log name the problem."
+              runbook: "docs/runbook.md#a-file-is-rejected"
+
   - name: "WeirUsageLost"
     interval: 10s
     input_series:

@@ -83,6 +83,14 @@ groups:
           summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}the certificate for {{ $labels.use }} on {{ $labels.instance }} ends within 30 days"
           description: "Open connections outlast the end, so nothing fails until a process starts or reconnects. Replace the files; that needs no restart."
           runbook: "docs/runbook.md#a-certificate-ends"
+      - alert: WeirFileRejected
+        expr: max by (fleet, instance, file) (weir_file_rejected) > 0
+        for: 2m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $labels.instance }} cannot use {{ $labels.file }}"
+          description: "The last edit is not in force, and the next start may fail. `weir status` there and the log name the problem."
+          runbook: "docs/runbook.md#a-file-is-rejected"
       - alert: WeirFloorFalls
         expr: sum by (fleet, instance) (increase(weir_floor_falls_total[15m])) >= 2
         labels: { severity: ticket }

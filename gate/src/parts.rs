@@ -1,8 +1,11 @@
 //! A running gate as operators see it: readiness, metrics and figures.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering::Relaxed},
+use std::{
+    path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
 };
 
 use tracing::info;
@@ -31,6 +34,8 @@ pub(crate) struct RunningGate {
     pub versions: Versions,
     pub outbox: Arc<Outbox>,
     pub alone: Alone,
+    /// The absolute path of its own requests file.
+    requests_file: Option<PathBuf>,
 }
 
 impl RunningGate {
@@ -41,10 +46,12 @@ impl RunningGate {
         ratelimit: Option<Embedded>,
         outbox: Arc<Outbox>,
         alone: Alone,
+        requests_file: Option<PathBuf>,
     ) -> Self {
         Self {
             outbox,
             alone,
+            requests_file,
             sampler: Sampler::new(gateway.clone()),
             gateway,
             counting,
@@ -146,10 +153,22 @@ impl RunningGate {
             .as_ref()
             .map(|service| service.paths(&question.descriptor_limits));
         let sampler = self.sampler.clone();
-        Figures {
-            descriptor_limits: paths.unwrap_or_default(),
-            ..in_background(move || sampler.figures(&question, problem)).await
+        let (mut figures, rejected_files) = in_background(move || {
+            (
+                sampler.figures(&question, problem),
+                weir_console::rejected_files(),
+            )
+        })
+        .await;
+        figures.descriptor_limits = paths.unwrap_or_default();
+        if let Some(gate) = figures.gates.first_mut() {
+            gate.requests_file = self
+                .requests_file
+                .as_ref()
+                .map(|path| path.display().to_string());
+            gate.rejected_files = rejected_files;
         }
+        figures
     }
 
     /// Returns all metrics for Prometheus.

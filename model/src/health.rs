@@ -1,6 +1,9 @@
 //! The condition of hosts and gates, as they report it to the leader.
 
+use alloc::{collections::BTreeMap, string::String};
 use core::time::Duration;
+
+use crate::exposition::{Exposition, Kind};
 
 /// The assumed bound on the difference of two hosts' wall clocks. A clock that is further from the median is wrong.
 pub const MAX_CLOCK_SKEW: Duration = Duration::from_secs(2);
@@ -19,6 +22,8 @@ pub struct HostHealth {
     pub has_bad_disk: bool,
     /// True if it has just given up its term, because most members responded late.
     pub has_doubted_its_link: bool,
+    /// True if the daemon has rejected the latest edit of a file that it follows.
+    pub has_rejected_file: bool,
     /// The condition of the daemon's process.
     pub process: ProcessHealth,
 }
@@ -41,6 +46,18 @@ pub struct ProcessHealth {
     pub has_blocked_log: bool,
     /// The earliest end of the certificates that it has loaded, in seconds since 1970.
     pub certificate_end_s: Option<u64>,
+}
+
+/// Adds the files that a process follows to its metrics, if there are any. A rejected one has `true`.
+pub fn write_followed_files(files: &BTreeMap<String, bool>, page: &mut Exposition) {
+    if files.is_empty() {
+        return;
+    }
+    let help = "1 while the latest edit of a followed file cannot be used.";
+    let mut family = page.family("weir_file_rejected", Kind::Gauge, help);
+    for (file, is_rejected) in files {
+        family.sample(&[("file", file)], u8::from(*is_rejected));
+    }
 }
 
 /// The wall clock by which a host may drop data that other hosts need too.

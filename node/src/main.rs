@@ -2,7 +2,7 @@
 #![forbid(unsafe_code)]
 
 use std::{
-    fs,
+    fs, io,
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -10,6 +10,7 @@ use std::{
 use anyhow::{Context, anyhow};
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 use weir_abi::maps;
+use weir_language::FileKind;
 use weir_loader::Sizes;
 use weir_node::{
     config::{self, Host, NodeConfig, Overrides},
@@ -190,6 +191,7 @@ fn manual(directory: &Path) -> anyhow::Result<ExitCode> {
 fn read_config(path: &Path, overrides: &Overrides) -> anyhow::Result<Option<NodeConfig>> {
     let text = read_text(
         path,
+        FileKind::Node,
         "create a node file, or select another one with --config",
     )?;
     let host = Host {
@@ -199,7 +201,7 @@ fn read_config(path: &Path, overrides: &Overrides) -> anyhow::Result<Option<Node
             .and_then(|name| name.into_string().ok()),
         account: Account::of_name,
     };
-    let checked = config::check(&text, &host, overrides);
+    let checked = config::check(&text, &host, overrides).expecting(FileKind::Node, &text);
     for problem in &checked.problems {
         logs::print_problem(path, problem);
     }
@@ -207,9 +209,14 @@ fn read_config(path: &Path, overrides: &Overrides) -> anyhow::Result<Option<Node
 }
 
 /// Reads the text of a file. `advice` is added to the error if that fails.
-fn read_text(path: &Path, advice: &str) -> anyhow::Result<String> {
+fn read_text(path: &Path, kind: FileKind, advice: &str) -> anyhow::Result<String> {
     let name = path.display();
-    let bytes = fs::read(path).with_context(|| format!("cannot read {name}; {advice}"))?;
+    let bytes = weir_system::bounded::read(path, kind.max_bytes()).map_err(|error| match error
+        .kind()
+    {
+        io::ErrorKind::FileTooLarge => anyhow!("{name}: {error}, the maximum for {}", kind.title()),
+        _ => anyhow!(error).context(format!("cannot read {name}; {advice}")),
+    })?;
     weir_language::decoded(bytes).map_err(|error| anyhow!("{name}:{}: {error}", error.line))
 }
 
@@ -235,9 +242,13 @@ fn run_alone(args: RunArgs) -> anyhow::Result<ExitCode> {
             return Ok(ExitCode::from(EXIT_USAGE));
         }
     };
-    let text = read_text(&args.limits, "name an existing limits file")?;
+    let text = read_text(
+        &args.limits,
+        FileKind::Packets,
+        "name an existing limits file",
+    )?;
     // The unprivileged daemon must be able to read the lists, also when they change.
-    let check = || LimitsFile::check(&args.limits, text);
+    let check = || LimitsFile::check(&args.limits, text).ok();
     let limits = match args.dry_run && !nix::unistd::geteuid().is_root() {
         true => check(),
         false => Unprivileged::choose(None)?.run_as_user(check)?,

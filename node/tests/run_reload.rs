@@ -2,7 +2,7 @@
 
 use std::{fs, os::unix::fs::PermissionsExt as _, process::Stdio};
 
-use weir_proto::admin::v1::LimitsRequest;
+use weir_proto::admin::v1::{LimitsRequest, StatusRequest};
 
 use crate::daemon_support::{Daemon, Host, ask};
 
@@ -32,30 +32,45 @@ fn rate(host: &Host) -> f64 {
     })
 }
 
+/// Returns the problems of the files that the daemon has rejected.
+fn rejected(host: &Host) -> Vec<String> {
+    ask(host, async |mut client| {
+        let reply = client.status(StatusRequest {}).await.unwrap().into_inner();
+        reply
+            .rejected_files
+            .into_iter()
+            .map(|file| file.problem)
+            .collect()
+    })
+}
+
 #[test]
 fn changes_are_applied_and_a_broken_file_keeps_the_limits() {
     let host = Host::new();
     write(&host, 2, "100");
     let daemon = start(&host);
     write(&host, 2, "200");
-    daemon.wait_for_log("version 2 is in force");
+    daemon.wait_for_log("revision 2 is in force");
     assert_eq!(rate(&host), 200.0);
 
     write(&host, 2, "fast");
     daemon.wait_for_log("limits.toml:4:8: error");
     daemon.wait_for_log("it has errors; the previous limits stay in force");
+    assert!(rejected(&host)[0].contains("limits.toml:4:8: error"));
     fs::remove_file(host.path("limits.toml")).unwrap();
     daemon.wait_for_log("No such file");
+    assert!(rejected(&host)[0].contains("No such file"));
     assert_eq!(rate(&host), 200.0);
 
     write(&host, 2, "300");
-    daemon.wait_for_log("version 3 is in force");
+    daemon.wait_for_log("revision 3 is in force");
+    assert_eq!(rejected(&host), [""; 0]);
     // A signal to the process group also reaches the child.
     for process in host.processes() {
         // SAFETY: the call has no pointers.
         unsafe { libc::kill(process.cast_signed(), libc::SIGHUP) };
     }
-    daemon.wait_for_log("version 4 is in force");
+    daemon.wait_for_log("revision 4 is in force");
     assert_eq!(rate(&host), 300.0);
     daemon.signal(libc::SIGTERM);
     daemon.ended().expect(0, &[]);
@@ -93,7 +108,7 @@ fn a_refused_file_is_applied_once_its_list_is_usable() {
     assert_eq!(rate(&host), 100.0);
 
     fs::write(&list, "198.51.100.0/24\n").unwrap();
-    daemon.wait_for_log("version 2 is in force");
+    daemon.wait_for_log("revision 2 is in force");
     assert_eq!(rate(&host), 200.0);
 }
 

@@ -15,7 +15,7 @@ pub mod v1 {
 
 /// The name of the socket of a gate without a node. If its user has no directory, it is in the state directory.
 pub const SOCKET_NAME: &str = "weir-gate.sock";
-/// The state directory of a gate whose host file names none.
+/// The state directory of a gate whose gate file names none.
 pub const DEFAULT_STATE_DIR: &str = "/var/lib/weir-gate";
 
 /// Returns the path of the socket for gates, beside that of operators: `gate.sock` beside `node.sock`.

@@ -125,6 +125,7 @@ fn report() -> impl Strategy<Value = Report> {
                     machine: policy,
                     has_bad_disk: policy % 7 == 0,
                     has_doubted_its_link: promised % 3 == 0,
+                    has_rejected_file: promised % 4 == 0,
                     process: ProcessHealth {
                         has_blocked_log: promised % 5 == 0,
                         certificate_end_s: (promised % 7 > 0).then_some(policy),

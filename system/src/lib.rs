@@ -2,12 +2,14 @@
 #![forbid(unsafe_code)]
 
 mod background;
+pub mod bounded;
 pub mod durable;
 pub mod follow;
 pub mod log_file;
 pub mod other_fleet;
 mod random;
 pub mod regular_file;
+pub mod rejections;
 pub mod systemd;
 mod wall_clock;
 

@@ -1,6 +1,9 @@
 //! The errors of files with certificates, keys and secrets.
 
-use std::{io, path::PathBuf};
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
 use thiserror::Error;
 
@@ -77,4 +80,23 @@ pub enum TlsError {
         /// The reason.
         reason: String,
     },
+}
+
+impl TlsError {
+    /// Returns the file to correct, if it is known.
+    pub(crate) fn file(&self) -> Option<&Path> {
+        match self {
+            Self::Unreadable { path, .. }
+            | Self::Missing { path, .. }
+            | Self::Identity { path, .. }
+            | Self::KeyMismatch {
+                certificate: path, ..
+            }
+            | Self::ChangedIdentity { path, .. }
+            | Self::ShortSecret { path, .. }
+            | Self::SecretEncoding(path)
+            | Self::Authority { path, .. } => Some(path),
+            Self::Reader(_) => None,
+        }
+    }
 }

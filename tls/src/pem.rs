@@ -1,10 +1,13 @@
 //! Reads keys and certificates from files.
 
-use std::{fs, path::Path};
+use std::path::Path;
 
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _};
 
 use crate::error::TlsError;
+
+/// Maximum size of a file with certificates, a key or a secret. A larger one is refused.
+const MAX_FILE_BYTES: u64 = 4 << 20;
 
 pub(crate) fn key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
     PrivateKeyDer::from_pem_slice(&read(path)?).map_err(|_| TlsError::Missing {
@@ -14,7 +17,7 @@ pub(crate) fn key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
 }
 
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
-    fs::read(path).map_err(|source| TlsError::Unreadable {
+    weir_system::bounded::read(path, MAX_FILE_BYTES).map_err(|source| TlsError::Unreadable {
         path: path.to_owned(),
         source,
     })

@@ -16,7 +16,10 @@ use rustls::{
 use tokio_rustls::TlsAcceptor;
 use tracing::{info, warn};
 use webpki::EndEntityCert;
-use weir_system::follow::{Follower, Wait};
+use weir_system::{
+    follow::{Follower, Wait},
+    rejections::FileState,
+};
 
 use crate::{
     credentials::{ALPN, ALPN_HTTP},
@@ -31,6 +34,7 @@ use crate::{
 #[derive(Debug)]
 pub struct Sites {
     directory: PathBuf,
+    directory_state: FileState,
     pairs: Mutex<BTreeMap<SiteFiles, Pair>>,
     by_name: RwLock<Index>,
     /// The earliest end among those, in seconds since 1970. Every report of a gate reads it.
@@ -40,8 +44,9 @@ pub struct Sites {
 /// The pairs by the names in their certificates. The empty name has the default.
 type Index = BTreeMap<String, Arc<CertifiedKey>>;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Pair {
+    file_state: FileState,
     follower: Follower<Stamps>,
     /// True if the last read failed in a way that a change of rights can repair.
     is_unreadable: bool,
@@ -50,6 +55,15 @@ struct Pair {
 }
 
 impl Pair {
+    fn new(files: &SiteFiles) -> Self {
+        Self {
+            file_state: FileState::new(&files.certificate),
+            follower: Follower::default(),
+            is_unreadable: false,
+            usable: None,
+        }
+    }
+
     /// Reads the files if they may have changed. Returns true for new content, and each error once.
     fn update(&mut self, files: &SiteFiles) -> Result<bool, TlsError> {
         let is_changed = self.follower.take_change(files.stamps(), Wait::Never);
@@ -77,7 +91,11 @@ impl Sites {
         let mut pairs = BTreeMap::<_, Pair>::new();
         let mut errors = Vec::new();
         for files in SiteFiles::list(directory)? {
-            match pairs.entry(files.clone()).or_default().update(&files) {
+            match pairs
+                .entry(files.clone())
+                .or_insert_with_key(Pair::new)
+                .update(&files)
+            {
                 Err(error) if !files.is_secondary => return Err(error),
                 result => errors.extend(result.err()),
             }
@@ -91,6 +109,7 @@ impl Sites {
         }
         Ok(Arc::new(Self {
             directory: directory.to_owned(),
+            directory_state: FileState::new(directory),
             pairs: Mutex::new(pairs),
             earliest_end: Mutex::new(earliest_end(&by_name)),
             by_name: RwLock::new(by_name),
@@ -114,7 +133,9 @@ impl Sites {
     /// Reads the files that have changed. A pair that cannot be used keeps its previous content.
     pub fn refresh(&self) {
         // The listing fails while the directory is being replaced.
-        let Ok(found) = SiteFiles::list(&self.directory) else {
+        let found = SiteFiles::list(&self.directory);
+        self.directory_state.record(&found);
+        let Ok(found) = found else {
             return;
         };
         let mut pairs = self.pairs.lock().unwrap_or_else(PoisonError::into_inner);
@@ -122,14 +143,21 @@ impl Sites {
         pairs.retain(|files, _| !files.is_removed());
         let mut is_changed = pairs.len() < known;
         for files in found {
-            match pairs.entry(files.clone()).or_default().update(&files) {
+            pairs.entry(files).or_insert_with_key(Pair::new);
+        }
+        for (files, pair) in pairs.iter_mut() {
+            match pair.update(files) {
                 Ok(true) => {
+                    pair.file_state.accept();
                     let file = files.certificate.display();
                     info!(%file, "new connections use the new certificate");
                     is_changed = true;
                 }
                 Ok(false) => {}
-                Err(error) => warn!(%error, "keeping the previous certificate"),
+                Err(error) => {
+                    pair.file_state.reject(&error);
+                    warn!(%error, "keeping the previous certificate");
+                }
             }
         }
         let by_name = is_changed.then(|| index(&pairs));

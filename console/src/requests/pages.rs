@@ -76,6 +76,7 @@ impl View {
         );
         let all = figures.gates.len();
         html! {
+            (crate::rejected::notices(&figures.gates))
             @match (self.host, &problems[..]) {
                 (_, []) => {},
                 (Host::Gate, [problem, ..]) => p.notice.bad { "The gate is not ready: " (text(problem)) "." },

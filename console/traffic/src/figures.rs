@@ -66,6 +66,44 @@ pub struct Gate {
     pub forwarded: Count,
     /// The requests that it has answered with an error of its own.
     pub refused: Count,
+    /// The absolute path of its requests file, if it follows one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub requests_file: Option<String>,
+    /// The first files whose latest edit it has rejected.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub rejected_files: Vec<RejectedFile>,
+}
+
+/// A followed file whose content is not in force.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RejectedFile {
+    /// Its absolute path.
+    pub file: String,
+    /// Its first problem.
+    pub problem: String,
+    /// The time since its first rejection, in milliseconds.
+    pub since_ms: u64,
+}
+
+impl RejectedFile {
+    /// Returns the problem for a sentence that has named the file, so without the file's name at its start.
+    #[must_use]
+    pub fn cause(&self) -> String {
+        let named = self
+            .problem
+            .split_once(':')
+            .filter(|(name, _)| self.file.ends_with(name.trim_start_matches("./")));
+        let Some((_, rest)) = named else {
+            return self.problem.clone();
+        };
+        match rest.split_once(": error: ") {
+            Some((position, message)) => {
+                format!("line {}: {message}", position.replace(':', ", column "))
+            }
+            None => rest.trim_start().trim_start_matches("error: ").to_owned(),
+        }
+    }
 }
 
 /// A request limit.

@@ -41,7 +41,7 @@ pub enum PolicyError {
     #[error("this node does not lead")]
     NotLeader,
     /// The policy has changed meanwhile. Nothing was changed.
-    #[error("version {current} is in force, not {expected}: check it and apply again")]
+    #[error("revision {current} is in force, not {expected}: check it and apply again")]
     Conflict {
         /// The expected active version.
         expected: PolicyVersion,
@@ -55,22 +55,22 @@ pub enum PolicyError {
         bytes: usize,
     },
     /// There is no such document.
-    #[error("there is no policy version {0}")]
+    #[error("there is no policy revision {0}")]
     NoSuchVersion(PolicyVersion),
     /// The lock "policy" could not be taken. Nothing was changed.
     #[error(transparent)]
     Lock(#[from] LockError),
     /// An earlier change is on trial. Nothing was changed.
-    #[error("version {0} waits to be confirmed: `weir confirm` keeps it, `weir rollback` ends it")]
+    #[error("revision {0} waits to be confirmed: `weir confirm` keeps it, `weir rollback` ends it")]
     OnTrial(PolicyVersion),
     /// An earlier change is about to become active. Nothing was changed.
-    #[error("version {0} is coming into force: wait for it, or cancel it with `weir rollback`")]
+    #[error("revision {0} is coming into force: wait for it, or cancel it with `weir rollback`")]
     Pending(PolicyVersion),
     /// There is no trial. Nothing was changed.
     #[error("no change waits to be confirmed")]
     NoTrial,
     /// There is no previous version. Nothing was changed.
-    #[error("no version was in force before this one")]
+    #[error("no revision was in force before this one")]
     NothingBefore,
     /// Too many commands are waiting. Nothing was changed.
     #[error(transparent)]

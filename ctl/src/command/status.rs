@@ -10,7 +10,7 @@ use crate::{
     cli::Cli,
     number::{allowed, short, span},
     table::{Align, Cell, Table, Tone, output_has_colour, printable},
-    view::{HotSource, LimitStatus, ListProblems, Member, Status, problems},
+    view::{HotSource, LimitStatus, ListProblems, Member, Status, problems, rejected},
 };
 
 /// Prints the state of the fleet. Fails while it has a problem.
@@ -41,6 +41,7 @@ pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
     status
         .problems
         .extend(has_old_file.then(|| problems::LOST_REQUESTS_FILE.to_owned()));
+    status.problems.extend(rejected::of_gates(gates.figures()));
     if cli.json {
         print_json(&gates.beside(&status))?;
     } else {
@@ -64,7 +65,11 @@ fn of_gate(cli: &Cli, gates: &Gates) -> anyhow::Result<ExitCode> {
         .as_ref()
         .map(|problem| format!("the gate is not ready: {problem}"));
     let status = Status {
-        problems: Vec::from_iter(problem.or_else(|| problems::of_gates(&[], gates.figures()))),
+        problems: problem
+            .or_else(|| problems::of_gates(&[], gates.figures()))
+            .into_iter()
+            .chain(rejected::of_gates(gates.figures()))
+            .collect(),
         ..Status::from(v1::StatusReply::default())
     };
     if cli.json {
@@ -72,7 +77,10 @@ fn of_gate(cli: &Cli, gates: &Gates) -> anyhow::Result<ExitCode> {
     } else {
         print!("{}", problem_lines(&status));
         println!("answered by  a gate without a node");
-        println!("policy       version {} of the requests file", gate.version);
+        println!(
+            "policy       revision {} of the requests file",
+            gate.version
+        );
         gates.print_routes();
         gates.print_limits();
     }
@@ -224,25 +232,23 @@ fn zookeeper(status: &Status) -> String {
 }
 
 fn policy(status: &Status, requests_version: Option<u64>) -> String {
-    match (status.policy_version, requests_version) {
-        (0, None) => String::from("none; apply one with `weir apply FILE`"),
-        (0, Some(version)) => {
-            format!("version {version} of the requests file; no limits on packets")
-        }
-        (version, requests) => match status.trial {
-            Some(trial) => format!(
-                "version {version}; version {} will be rolled back in {} unless `weir confirm` keeps it",
-                trial.version,
-                span(trial.confirm_within_ms)
-            ),
-            None => match requests {
-                Some(requests) => {
-                    format!("version {version}; version {requests} of the requests file")
-                }
-                None => format!("version {version}"),
-            },
-        },
+    let requests =
+        requests_version.map(|version| format!("revision {version} of the requests file"));
+    if status.policy_version == 0 {
+        return requests.map_or(
+            "none; apply one with `weir apply FILE`".to_owned(),
+            |requests| format!("{requests}; no limits on packets"),
+        );
     }
+    let packets = format!("revision {} of the packet limits", status.policy_version);
+    let trial = status.trial.map(|trial| {
+        format!(
+            "revision {} will be rolled back in {} unless `weir confirm` keeps it",
+            trial.version,
+            span(trial.confirm_within_ms)
+        )
+    });
+    Vec::from_iter([packets].into_iter().chain(trial).chain(requests)).join("; ")
 }
 
 fn interfaces(status: &Status) -> String {

@@ -24,6 +24,7 @@ pub(super) fn problems(status: &v1::StatusReply, now_s: u64) -> Vec<String> {
         Ailment::BadDisk,
         Ailment::BlockedLog,
         Ailment::WrongClock,
+        Ailment::RejectedFile,
         Ailment::Deaf,
         Ailment::Lossy,
         Ailment::Silent,
@@ -33,7 +34,15 @@ pub(super) fn problems(status: &v1::StatusReply, now_s: u64) -> Vec<String> {
             status
                 .members
                 .iter()
-                .filter(|member| member.ailments().any(|one| one == ailment)),
+                .filter(|member| member.ailments().any(|one| one == ailment))
+                // The answering node lists its files itself.
+                .filter(|member| {
+                    ailment != Ailment::RejectedFile
+                        || status
+                            .node
+                            .as_ref()
+                            .is_none_or(|own| own.name != name(member))
+                }),
         );
         Some(described(
             ailment,
@@ -67,6 +76,9 @@ fn described(ailment: Ailment, hosts: &str, first: &v1::Member) -> String {
         ),
         Ailment::BlockedLog => format!(
             "the log of {hosts} is blocked, and loses lines; check the program that reads it"
+        ),
+        Ailment::RejectedFile => format!(
+            "the node of {hosts} has rejected an edited file; `weir status` there names the file and its problem"
         ),
         Ailment::WrongClock => {
             let offset_ms = first.clock_offset_ms.unwrap_or_default();

@@ -31,6 +31,7 @@ pub(super) fn of_fleet(
     problems
         .chain(super::health::problems(status, now_s))
         .chain(open_interfaces(status))
+        .chain(super::rejected::of_node(status))
         .collect()
 }
 
@@ -51,7 +52,7 @@ fn is_outside(status: &v1::StatusReply) -> bool {
 
 fn unreadable_requests(status: &v1::StatusReply) -> String {
     format!(
-        "this host cannot read version {} of the requests file; upgrade it, or apply a file that its version reads",
+        "this host cannot read revision {} of the requests file; upgrade it, or apply a file that its version reads",
         status.requests_version.unwrap_or_default()
     )
 }

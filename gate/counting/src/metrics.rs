@@ -31,6 +31,7 @@ pub fn write_metrics(metrics: &[Metric], page: &mut Exposition) {
         }
     }
     weir_tls::write_certificate_ends(page);
+    weir_model::health::write_followed_files(&weir_system::rejections::followed().collect(), page);
     let help = "Log lines that were lost because standard error took none.";
     page.family("weir_log_lines_lost_total", Kind::Counter, help)
         .sample(&[], weir_logs::lost_lines());

@@ -28,7 +28,7 @@ pub struct Document {
     pub text: String,
 }
 
-/// The parts of a policy that come from the host file.
+/// The parts of a policy that come from the gate file.
 #[derive(Clone, Copy)]
 pub(crate) struct HostParts<'a> {
     pub(crate) secrets: &'a Arc<Secrets>,

@@ -10,11 +10,11 @@ use weir_model::requests::{Per, Requests};
 
 use crate::settings::Settings;
 
-/// The headers that the host file lists.
+/// The headers that the gate file lists.
 #[derive(Clone)]
 pub struct TrustedHeaders {
     names: Vec<HeaderName>,
-    /// False if the host file has no `trusted_proxies`.
+    /// False if the gate file has no `trusted_proxies`.
     can_arrive: bool,
 }
 
@@ -51,7 +51,7 @@ impl TrustedHeaders {
     }
 }
 
-/// The `X-Forwarded-*` headers that limits read, and that the host file does not list. Each has the name of a limit.
+/// The `X-Forwarded-*` headers that limits read, and that the gate file does not list. Each has the name of a limit.
 pub(crate) struct UnlistedHeaders(BTreeMap<String, String>);
 
 impl UnlistedHeaders {
@@ -82,7 +82,7 @@ impl UnlistedHeaders {
             if previous.is_none_or(|previous| !previous.0.contains_key(name)) {
                 warn!(
                     "the limit \"{limit}\" reads the header \"{name}\", which this gate removes, so `per` counts the address in its \
-                     place; add `trusted_headers = [\"{name}\"]` to [client] of the host file"
+                     place; add `trusted_headers = [\"{name}\"]` to [client] of the gate file"
                 );
             }
         }

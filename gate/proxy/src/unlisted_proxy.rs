@@ -33,7 +33,7 @@ impl UnlistedProxies {
         if self.is_first_proxy(peer, forwarded_for) {
             warn!(
                 "{peer} has sent {TELLING_VALUES} different values of X-Forwarded-For, which the gate ignores, so all its clients \
-                 share its limits; if it is your proxy, add it to `trusted_proxies` in [client] of the host file"
+                 share its limits; if it is your proxy, add it to `trusted_proxies` in [client] of the gate file"
             );
         }
     }

@@ -33,7 +33,7 @@ pub struct Environment {
     pub warnings: Vec<String>,
 }
 
-/// The variables that `weir-gate` reads too. Its host file has its addresses and files.
+/// The variables that `weir-gate` reads too. Its gate file has its addresses and files.
 #[derive(Clone)]
 pub struct GateEnvironment {
     /// The answers of the rate limit service.

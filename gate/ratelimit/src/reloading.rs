@@ -4,6 +4,7 @@
 use std::{fs, path::PathBuf, sync::Arc, thread, time::Duration};
 
 use tracing::warn;
+use weir_system::rejections::FileState;
 
 use crate::{
     files::{directory::Directory, listing::Listing},
@@ -30,6 +31,7 @@ struct Version {
 pub(crate) fn follow(directory: Directory, link: Option<PathBuf>, service: &Arc<Service>) {
     let service = Arc::downgrade(service);
     let mut watcher = Watcher {
+        file_state: FileState::new(&directory.path),
         directory,
         link,
         last: None,
@@ -56,6 +58,8 @@ pub(crate) fn follow(directory: Directory, link: Option<PathBuf>, service: &Arc<
 
 struct Watcher {
     directory: Directory,
+    /// The state of the whole directory, whose files are accepted or rejected together.
+    file_state: FileState,
     link: Option<PathBuf>,
     /// The version that was read last.
     last: Option<Version>,
@@ -98,6 +102,7 @@ impl Watcher {
             return;
         }
         self.last = Some(before);
+        self.file_state.record(&loaded);
         self.problem = match loaded {
             Ok(loaded) => {
                 for warning in loaded.warnings {

@@ -28,7 +28,7 @@ pub(crate) struct Api {
     pub gateway: Gateway,
     pub counting: Counting,
     pub outbox: Arc<Outbox>,
-    /// The token that callers must send, if the host file names one.
+    /// The token that callers must send, if the gate file names one.
     pub token: Option<Token>,
 }
 

@@ -1,4 +1,4 @@
-//! The host file of a gate, `gate.toml`.
+//! The gate file, `gate.toml`.
 
 mod read;
 mod settings;

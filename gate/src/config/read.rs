@@ -1,4 +1,4 @@
-//! Reads a host file key by key.
+//! Reads a gate file key by key.
 
 use std::{net::SocketAddr, path::PathBuf};
 
@@ -41,7 +41,7 @@ const MAX_WORKERS: u64 = 1_024;
 /// Longest path of a Unix socket: `sun_path` without the terminating zero.
 const SOCKET_PATH_BYTES: usize = 107;
 
-/// Parses a host file, and returns every problem. An empty text has all defaults.
+/// Parses a gate file, and returns every problem. An empty text has all defaults.
 #[must_use]
 pub fn check(text: &str) -> Outcome<Config> {
     check_with_listen(text, None)

@@ -1,4 +1,4 @@
-//! The content of a host file, and its defaults.
+//! The content of a gate file, and its defaults.
 
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
@@ -10,7 +10,7 @@ use weir_serving::SocketAddress;
 
 pub(super) use weir_proto::gate::DEFAULT_STATE_DIR;
 
-/// The host file that `weir-gate` reads by default.
+/// The gate file that `weir-gate` reads by default.
 pub const DEFAULT_PATH: &str = "/etc/weir/gate.toml";
 /// The usual port between gates.
 pub const PEERS_PORT: u16 = 7947;
@@ -18,7 +18,7 @@ pub(super) const DEFAULT_NODE_SOCKET: &str = "/run/weir/gate.sock";
 
 pub(super) const DEFAULT_ADMIN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9601);
 
-/// A checked host file.
+/// A checked gate file.
 #[derive(Clone)]
 pub struct Config {
     /// The requests file of a gate without a fleet.

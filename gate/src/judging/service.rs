@@ -14,7 +14,7 @@ use weir_system::in_background;
 use super::refresh;
 use crate::parts::RunningGate;
 
-const NO_API: &str = "this gate has no port for /v1/track; add `http = \"127.0.0.1:9602\"` to a table [api] of the host file, \
+const NO_API: &str = "this gate has no port for /v1/track; add `http = \"127.0.0.1:9602\"` to a table [api] of the gate file, \
     or restart `weir gate` with a [[flag]] in its file";
 
 type Reply<T> = Result<Response<T>, Status>;
@@ -52,7 +52,7 @@ impl Experiments for Service {
             .is_some_and(|expected| expected != document.version)
         {
             return Err(Status::aborted(format!(
-                "version {} of the requests file is in force",
+                "revision {} of the requests file is in force",
                 document.version
             )));
         }

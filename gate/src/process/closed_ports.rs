@@ -12,9 +12,9 @@ use super::plan::Plan;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 const NO_HTTP: &str = "the requests file has routes, but this gate has no port for them; \
-    restart `weir gate`, or add `listen = \"[::]:80\"` to a table [http] of the host file and reload the gate";
+    restart `weir gate`, or add `listen = \"[::]:80\"` to a table [http] of the gate file and reload the gate";
 const NO_API: &str = "the requests file has actions, but this gate has no port for applications; \
-    restart `weir gate`, or add `redis = \"127.0.0.1:9603\"` to a table [api] of the host file and reload the gate";
+    restart `weir gate`, or add `redis = \"127.0.0.1:9603\"` to a table [api] of the gate file and reload the gate";
 
 /// Starts a task that logs once when the document needs a port that is closed. Only a new process opens ports.
 pub(super) fn report(plan: &Plan, gateway: Gateway) {
@@ -44,7 +44,7 @@ pub(super) fn report(plan: &Plan, gateway: Gateway) {
             // Other hosts may have that port.
             let table = if serves_http { "[api]" } else { "[http]" };
             info!(
-                "this gate does not serve the fleet's {entries}, since its host file has no {table}"
+                "this gate does not serve the fleet's {entries}, since its gate file has no {table}"
             );
         } else {
             warn!("{remedy}");
@@ -62,6 +62,6 @@ async fn report_flags(gateway: Gateway) {
     }
     info!(
         "this gate serves neither OFREP nor /v1/track; for these, restart `weir gate`, or add `http = \"127.0.0.1:9602\"` \
-         to a table [api] of the host file and reload the gate"
+         to a table [api] of the gate file and reload the gate"
     );
 }

@@ -4,6 +4,7 @@ mod announcement;
 mod closed_ports;
 mod departure;
 mod error;
+mod gate_file;
 mod plan;
 mod ports;
 mod previous;

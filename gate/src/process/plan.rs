@@ -11,7 +11,7 @@ use nix::unistd::{AccessFlags, access};
 use weir_admission::{check_key_file, system_tls};
 use weir_console::access::{MIN_TOKEN_BYTES, Secret};
 use weir_language::requests::Scope;
-use weir_model::requests::Requests;
+use weir_model::requests::{Location, Requests, Source};
 use weir_proto::gate::SOCKET_NAME;
 use weir_proxy::secrets;
 use weir_ratelimit::{Embedded, GateEnvironment, LISTEN_WITHOUT_PEERS};
@@ -19,10 +19,10 @@ use weir_serving::SocketAddress;
 use weir_tls::{Credentials, SecretFile, TlsFiles};
 
 use super::{
+    gate_file::GateFile,
     records_file::{KEYS, OVERRIDES},
     requests_file::RequestsFile,
     state_dir,
-    system::read_checked,
 };
 use crate::{
     api::Token,
@@ -34,16 +34,18 @@ const DEFAULT_HTTP: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST)
 /// The directory of the credentials of units. systemd hides them from the commands of `ExecReload`.
 const SYSTEMD_CREDENTIALS: &str = "/run/credentials";
 /// The warning for a gate that only counts for other gates.
-const NO_CLIENTS: &str = "the host file has no [http], [https], [api] or [ratelimit], so the gate serves no clients; \
+const NO_CLIENTS: &str = "the gate file has no [http], [https], [api] or [ratelimit], so the gate serves no clients; \
     add `listen = \"[::]:80\"` to a table [http]";
 
-/// The command line. It has priority over variables, and they have priority over the host file.
+/// The command line. It has priority over variables, and they have priority over the gate file.
 #[derive(Clone, Debug, Default)]
 pub struct Arguments {
-    /// The host file. Without `requests` the default is [`config::DEFAULT_PATH`].
+    /// The gate file. Without `requests` the default is [`config::DEFAULT_PATH`].
     pub config: Option<PathBuf>,
     /// The requests file of a gate without a fleet.
     pub requests: Option<PathBuf>,
+    /// The text of a requests file, in place of `requests`.
+    pub requests_text: Option<String>,
     /// The address for HTTP.
     pub listen: Option<SocketAddr>,
     /// The socket for the commands of `weir`, if there is no fleet.
@@ -55,9 +57,26 @@ pub struct Arguments {
     pub checks_all: bool,
 }
 
+impl Arguments {
+    /// Returns the directory for the counters of a gate without a fleet, unless a variable names one.
+    fn usual_directory(&self, config: &Config) -> Option<PathBuf> {
+        let home = self.state_home.as_deref();
+        match (&self.requests, &self.requests_text) {
+            (Some(file), _) if !config.has_state_dir => state_dir::of_user(home?, file),
+            (_, Some(text)) if !config.has_state_dir => {
+                Some(state_dir::of_text(home?, text, &config.http))
+            }
+            _ => state_dir::of_host_file(config),
+        }
+    }
+}
+
 /// All that a gate needs to start.
 pub struct Plan {
     pub(super) config: Config,
+    pub(super) gate_file: Option<GateFile>,
+    /// True if the gate has a requests file or its text, valid or not.
+    has_own_requests: bool,
     pub(super) environment: GateEnvironment,
     pub(super) requests: Option<RequestsFile>,
     pub(super) socket: Option<PathBuf>,
@@ -79,27 +98,28 @@ impl Plan {
     ) -> Option<Self> {
         let warnings = environment.warnings.drain(..);
         problems.extend(warnings.map(|warning| format!("warning: {warning}")));
-        let check = |text: &str| config::check_with_listen(text, arguments.listen);
-        let mut config = match (arguments.config, &arguments.requests) {
-            (Some(path), _) => read_checked(&path, check, problems),
-            (None, None) => read_checked(config::DEFAULT_PATH.as_ref(), check, problems),
-            (None, Some(_)) => check("").value,
+        let is_from_command_line =
+            arguments.requests.is_some() || arguments.requests_text.is_some();
+        let default_path = (!is_from_command_line).then(|| config::DEFAULT_PATH.into());
+        let gate_file = arguments
+            .config
+            .clone()
+            .or(default_path)
+            .map(|path| GateFile::new(path, arguments.listen));
+        let mut config = match &gate_file {
+            Some(file) => file.read(problems).ok(),
+            None => config::check_with_listen("", arguments.listen).value,
         }?;
-        let usual_directory = match &arguments.requests {
-            Some(file) if !config.has_state_dir => {
-                (arguments.state_home).and_then(|home| state_dir::of_user(&home, file))
-            }
-            _ => state_dir::of_host_file(&config),
-        };
-        let is_from_command_line = arguments.requests.is_some();
+        let usual_directory = arguments.usual_directory(&config);
         config.requests = arguments.requests.or(config.requests);
+        let has_own_requests = is_from_command_line || config.requests.is_some();
         let counting = &mut environment.counting;
         if counting.peers.is_empty() {
             counting.peers = config.members.clone();
         }
         counting.directory = counting.directory.take().or(usual_directory);
         let is_alone = counting.peers.is_empty();
-        if is_alone && config.requests.is_some() && counting.listen.is_some() {
+        if is_alone && has_own_requests && counting.listen.is_some() {
             problems.push(format!("warning: {LISTEN_WITHOUT_PEERS}"));
         }
         counting.listen = counting.listen.or(config.peers_listen);
@@ -109,9 +129,14 @@ impl Plan {
         } else {
             Scope::Peers
         };
-        let requests = config.requests.clone();
-        let requests = requests.map(|path| RequestsFile::read(path, scope, problems));
-        let is_broken = requests.as_ref().is_some_and(Option::is_none);
+        let requests = match arguments.requests_text {
+            Some(text) => RequestsFile::of_text(text, scope, problems),
+            None => config
+                .requests
+                .clone()
+                .and_then(|path| RequestsFile::read(path, scope, problems).ok()),
+        };
+        let is_broken = has_own_requests && requests.is_none();
         // The user of a service has no directory of its own.
         let socket = arguments.socket.filter(|socket| {
             socket
@@ -127,7 +152,9 @@ impl Plan {
         let mut plan = Self {
             config,
             environment,
-            requests: requests.flatten(),
+            requests,
+            gate_file,
+            has_own_requests,
             socket,
             token: None,
             admin_token: None,
@@ -138,6 +165,7 @@ impl Plan {
             problems.push(format!("warning: {NO_CLIENTS}"));
         }
         problems.extend(plan.warning_about_bodies());
+        problems.extend(plan.warning_about_own_port());
         let mut errors = plan.errors_of_other_files(arguments.checks_all, problems);
         errors.extend(plan.read_tokens(arguments.checks_all, problems).err());
         let is_valid = errors.is_empty() && !is_broken;
@@ -146,7 +174,7 @@ impl Plan {
     }
 
     /// Adds the ports that a requests file needs, unless others are named. Those for applications have no
-    /// authentication, so a gate that runs from its host file alone never gets them by default.
+    /// authentication, so a gate that runs from its gate file alone never gets them by default.
     fn add_default_ports(&mut self, is_from_command_line: bool) {
         let requests = self.requests.as_ref().map(RequestsFile::content);
         let has_actions = requests.is_some_and(|file| !file.actions.is_empty());
@@ -159,14 +187,14 @@ impl Plan {
             self.has_usual_api = true;
         }
         let needs_http = has_routes || !api.has_port();
-        if self.config.requests.is_some() && needs_http && !self.serves_http() {
+        if self.has_own_requests && needs_http && !self.serves_http() {
             self.config.http = vec![DEFAULT_HTTP];
         }
     }
 
     /// Returns true if the gate gets its policy and its partitions from a node.
     pub(super) fn is_in_fleet(&self) -> bool {
-        self.config.requests.is_none() && self.environment.counting.peers.is_empty()
+        !self.has_own_requests && self.environment.counting.peers.is_empty()
     }
 
     /// Returns the state directory of a gate that judges its own experiments, or the reason why it has none.
@@ -193,8 +221,32 @@ impl Plan {
     /// Returns true if the gate is not ready without a requests document. Gates with a list of members and no
     /// requests file never get one, and still serve `CL.THROTTLE`.
     pub(super) fn needs_document(&self) -> bool {
-        let has_source = self.is_in_fleet() || self.config.requests.is_some();
+        let has_source = self.is_in_fleet() || self.has_own_requests;
         self.serves_http() || self.config.api.has_port() && has_source
+    }
+
+    /// Returns the path of the requests file, if the gate has a valid one.
+    pub(super) fn requests_path(&self) -> Option<&Path> {
+        self.requests.as_ref()?.path.as_deref()
+    }
+
+    /// Warns about an endpoint at which the gate itself listens.
+    fn warning_about_own_port(&self) -> Option<String> {
+        let services = self.requests.as_ref()?.content().services.iter();
+        let mut listed = services.flat_map(|service| match &service.source {
+            Source::Endpoints(listed) => &listed[..],
+            Source::Registry(_) => &[],
+        });
+        let own = listed.find(|one| {
+            self.config
+                .http
+                .iter()
+                .any(|address| leads_to(&one.location, address))
+        })?;
+        Some(format!(
+            "warning: the endpoint {} is the gate's own address; give the gate another one with --listen",
+            own.location
+        ))
     }
 
     /// Warns about a route whose limits read bodies that would take most of the budget.
@@ -210,7 +262,7 @@ impl Plan {
         })?;
         Some(format!(
             "warning: limits read the whole body on the route \"{}\", whose `max_body` is more than half of `max_buffered`, \
-             so large requests may always get 503; raise `max_buffered` in [client] of the host file",
+             so large requests may always get 503; raise `max_buffered` in [client] of the gate file",
             route.name
         ))
     }
@@ -242,14 +294,14 @@ impl Plan {
     fn errors_of_other_files(&self, checks_all: bool, problems: &mut Vec<String>) -> Vec<String> {
         let mut errors = Vec::new();
         let mut add = |error: &dyn Display| errors.push(error.to_string());
-        if self.serves_http() && self.config.requests.is_none() && !self.is_in_fleet() {
+        if self.serves_http() && !self.has_own_requests && !self.is_in_fleet() {
             add(
                 &"gates with a list of members have no fleet that sends routes; \
-                  add `requests = \"/etc/weir/edge.toml\"` to the host file",
+                  add `requests = \"/etc/weir/edge.toml\"` to the gate file",
             );
         }
-        if let Some(file) = &self.requests {
-            for problem in [KEYS.problem(&file.path), OVERRIDES.problem(&file.path)]
+        if let Some(path) = self.requests_path() {
+            for problem in [KEYS.problem(path), OVERRIDES.problem(path)]
                 .iter()
                 .flatten()
             {
@@ -319,6 +371,20 @@ impl Plan {
             .into()),
         }
     }
+}
+
+fn leads_to(location: &Location, listener: &SocketAddr) -> bool {
+    let Location::Network(endpoint) = location else {
+        return false;
+    };
+    let address = match &*endpoint.host {
+        "localhost" => Ok(IpAddr::from(Ipv4Addr::LOCALHOST)),
+        host => host.parse(),
+    };
+    endpoint.port == listener.port()
+        && address.is_ok_and(|address| {
+            address == listener.ip() || address.is_loopback() && listener.ip().is_unspecified()
+        })
 }
 
 /// Returns an error for each file with authorities or keys that a requests file names, and that cannot be used.

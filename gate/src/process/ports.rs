@@ -26,7 +26,7 @@ pub(super) struct Ports {
     pub api_http: Option<Listener>,
     pub admin: Option<Listener>,
     pub peers: Option<TcpListener>,
-    /// Sockets from systemd that the host file does not name.
+    /// Sockets from systemd that the gate file does not name.
     pub spare: Vec<Listener>,
 }
 
@@ -50,7 +50,7 @@ impl Ports {
         let [api_redis, api_http] = api(plan, sockets)?;
         let spare = sockets.close_unused()?;
         for Socket { address, .. } in &spare {
-            warn!(%address, "the host file does not name this socket from systemd; closing its connections");
+            warn!(%address, "the gate file does not name this socket from systemd; closing its connections");
         }
         let local = |all: &[TcpListener]| all.iter().flat_map(TcpListener::local_addr).collect();
         let shown = |socket: &Socket| socket.address.clone();
@@ -99,11 +99,11 @@ fn api(plan: &Plan, sockets: &mut Sockets) -> Result<[Option<Socket>; 2], StartE
             .transpose()
     };
     let redis = open(
-        "applications (`redis` in [api] of the host file)",
+        "applications (`redis` in [api] of the gate file)",
         api.redis.clone(),
     );
     let http = open(
-        "applications (`http` in [api] of the host file)",
+        "applications (`http` in [api] of the gate file)",
         api.http.clone(),
     );
     // Gates on one host share the usual addresses, and a new action must not keep a gateway from starting.

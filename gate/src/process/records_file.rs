@@ -1,20 +1,25 @@
 //! The API keys and the overrides of a gate without a node: the files that `weir key --file` and
 //! `weir customer --file` write beside the requests file.
 
-use std::{convert::Infallible, fs, io, path::Path, time::Duration};
+use std::{convert::Infallible, io, path::Path, sync::Arc, time::Duration};
 
 use tokio::{task::spawn_blocking, time::sleep};
 use tracing::{error, info, warn};
 use weir_admission::Admission;
-use weir_language::{decoded, json_lines};
+use weir_language::{FileKind, decoded, json_lines};
 use weir_model::requests::{ApiKey, Override};
-use weir_system::follow::{Follower, Stamp, Wait};
+use weir_system::{
+    bounded,
+    follow::{Follower, Stamp, Wait},
+    rejections::FileState,
+};
 
 /// Time between two looks at the file.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// One of these files. A missing one has no records.
 pub(crate) struct RecordsFile<T> {
+    kind: FileKind,
     extension: &'static str,
     /// The name of the records in messages.
     content: &'static str,
@@ -22,12 +27,14 @@ pub(crate) struct RecordsFile<T> {
 }
 
 pub(crate) const KEYS: RecordsFile<ApiKey> = RecordsFile {
+    kind: FileKind::Keys,
     extension: "keys",
     content: "API keys",
     put_in_force: |admission, keys| admission.api_keys().replace_all(keys),
 };
 
 pub(crate) const OVERRIDES: RecordsFile<Override> = RecordsFile {
+    kind: FileKind::Overrides,
     extension: "customers",
     content: "overrides",
     put_in_force: |admission, overrides| admission.overrides().replace_all(overrides),
@@ -37,7 +44,7 @@ impl<T: json_lines::Record> RecordsFile<T> {
     /// Returns the reason why the file beside `requests` cannot be used, if there is one.
     pub(crate) fn problem(&self, requests: &Path) -> Option<String> {
         let path = requests.with_extension(self.extension);
-        let error = Self::read(&path).err()?;
+        let error = self.read(&path).err()?;
         Some(format!(
             "cannot read the {} in {}: {error}",
             self.content,
@@ -54,7 +61,8 @@ impl<T: json_lines::Record> RecordsFile<T> {
     ) -> impl Future<Output = Infallible> + use<T> {
         let path = requests.with_extension(self.extension);
         let mut follower = Follower::new(Stamp::of(&path));
-        self.load(&path, &admission);
+        let state = Arc::new(FileState::new(&path));
+        self.load(&path, &state, &admission);
         async move {
             loop {
                 sleep(POLL_INTERVAL).await;
@@ -64,15 +72,16 @@ impl<T: json_lines::Record> RecordsFile<T> {
                         warn!(file = %path.display(), "the file is gone, and with it all {}", self.content);
                     }
                     let (path, admission) = (path.clone(), admission.clone());
+                    let state = state.clone();
                     // A large file would delay the counters.
-                    let _ended = spawn_blocking(move || self.load(&path, &admission)).await;
+                    let _ended = spawn_blocking(move || self.load(&path, &state, &admission)).await;
                 }
             }
         }
     }
 
-    fn read(path: &Path) -> io::Result<Vec<T>> {
-        match fs::read(path) {
+    fn read(&self, path: &Path) -> io::Result<Vec<T>> {
+        match bounded::read(path, self.kind.max_bytes()) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
             bytes => Ok(json_lines::parse(
                 &decoded(bytes?).map_err(io::Error::other)?,
@@ -80,9 +89,11 @@ impl<T: json_lines::Record> RecordsFile<T> {
         }
     }
 
-    fn load(&self, path: &Path, admission: &Admission) {
+    fn load(&self, path: &Path, state: &FileState, admission: &Admission) {
         let file = path.display();
-        match Self::read(path) {
+        let read = self.read(path);
+        state.record(&read);
+        match read {
             Ok(records) => {
                 let count = records.len();
                 (self.put_in_force)(admission, records);

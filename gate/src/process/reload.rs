@@ -118,7 +118,10 @@ impl Inheritance {
             let all = list.split(',').flat_map(str::parse::<u16>);
             numbers.extend(all.map(|number| (number.into(), is_from_systemd)));
         }
-        let mut sockets = Sockets::default();
+        let mut sockets = Sockets {
+            has_systemd: variables.contains_key(Systemd::VARIABLE),
+            ..Sockets::default()
+        };
         for (number, is_from_systemd) in numbers {
             // SAFETY: it is only passed to a system call, which refuses a closed descriptor.
             if getsockopt(&unsafe { BorrowedFd::borrow_raw(number) }, AcceptConn) != Ok(true) {

@@ -8,10 +8,16 @@ use std::{
 
 use tracing::{error, info, warn};
 use weir_console::Differences;
-use weir_language::requests::{self, Scope};
+use weir_language::{
+    FileKind,
+    requests::{self, Scope},
+};
 use weir_model::requests::Requests;
 use weir_proxy::Gateway;
-use weir_system::follow::{Follower, Stamp, Wait};
+use weir_system::{
+    follow::{Follower, Stamp, Wait},
+    rejections::FileState,
+};
 
 use super::system::read_checked;
 use crate::versions::Versions;
@@ -21,7 +27,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A file with its last valid content.
 pub(super) struct RequestsFile {
-    pub path: PathBuf,
+    /// `None` for a text on the command line, which never changes.
+    pub path: Option<PathBuf>,
     scope: Scope,
     follower: Follower,
     requests: Requests,
@@ -29,19 +36,36 @@ pub(super) struct RequestsFile {
 }
 
 impl RequestsFile {
-    /// Reads the file, and adds a line to `problems` for each error and warning.
-    pub(super) fn read(path: PathBuf, scope: Scope, problems: &mut Vec<String>) -> Option<Self> {
+    /// Reads the file, and adds a line to `problems` for each error and warning. The error is the first of those errors.
+    pub(super) fn read(
+        path: PathBuf,
+        scope: Scope,
+        problems: &mut Vec<String>,
+    ) -> Result<Self, String> {
         let mut text = String::new();
         let check = |read: &str| {
             read.clone_into(&mut text);
             requests::check(read, scope)
         };
-        Some(Self {
+        Ok(Self {
             follower: Follower::new(Stamp::of(&path)),
-            requests: read_checked(&path, check, problems)?,
+            requests: read_checked(&path, FileKind::Requests, check, problems)?,
             text,
-            path,
+            path: Some(path),
             scope,
+        })
+    }
+
+    /// Checks the text for which `weir gate --to` stands. That command has printed its warnings.
+    pub(super) fn of_text(text: String, scope: Scope, problems: &mut Vec<String>) -> Option<Self> {
+        let requests = requests::parse(&text, scope)
+            .map_err(|errors| problems.extend(errors.iter().map(ToString::to_string)));
+        Some(Self {
+            path: None,
+            scope,
+            follower: Follower::default(),
+            requests: requests.ok()?,
+            text,
         })
     }
 
@@ -57,34 +81,39 @@ impl RequestsFile {
     /// Puts the content in force as version 1, and starts a thread that follows changes.
     pub(super) fn follow(self, gateway: Gateway, versions: Versions) {
         gateway.set_policy(1, self.requests, self.text);
+        let followed = self.path.map(|path| (FileState::new(&path), path));
         thread::spawn(move || {
             note_version(&Requests::default(), &gateway, &versions);
+            let Some((state, path)) = followed else {
+                return;
+            };
             let mut follower = self.follower;
             loop {
                 thread::sleep(POLL_INTERVAL);
-                if follower.take_change(Stamp::of(&self.path), Wait::UntilSettled) {
-                    load(&self.path, self.scope, &gateway, &versions);
+                if follower.take_change(Stamp::of(&path), Wait::UntilSettled) {
+                    load(&path, &state, self.scope, &gateway, &versions);
                 }
             }
         });
     }
 }
 
-fn load(path: &Path, scope: Scope, gateway: &Gateway, versions: &Versions) {
+fn load(path: &Path, state: &FileState, scope: Scope, gateway: &Gateway, versions: &Versions) {
     let (mut problems, name) = (Vec::new(), path.display());
     let file = RequestsFile::read(path.to_owned(), scope, &mut problems);
+    state.record(&file);
     problems.iter().for_each(|problem| warn!("{problem}"));
     let version = gateway.policy_version().unwrap_or(0);
     match file {
-        Some(file) => {
+        Ok(file) => {
             let before = gateway.document();
             gateway.set_policy(version + 1, file.requests, file.text);
             if let Some(before) = before {
                 note_version(&before.requests, gateway, versions);
             }
-            info!("{name} has changed; version {} is in force", version + 1);
+            info!("{name} has changed; revision {} is in force", version + 1);
         }
-        None => error!("{name} cannot be used; version {version} stays in force"),
+        Err(_) => error!("{name} cannot be used; revision {version} stays in force"),
     }
 }
 

@@ -1,6 +1,12 @@
 //! Start, reload and stop.
 
-use std::{io, net::TcpListener, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    io,
+    net::TcpListener,
+    path::{self, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures::FutureExt as _;
 use nix::sys::signal::{Signal as Number, kill};
@@ -19,6 +25,7 @@ use super::{
     announcement::Addresses,
     closed_ports, departure,
     error::StartError,
+    gate_file::GateFile,
     plan::Plan,
     ports::Ports,
     previous::PreviousProcess,
@@ -126,7 +133,7 @@ async fn serve(
     }
     let drain = plan.config.proxy.bounds.drain + DRAIN_MARGIN;
     let (replacement, ended) = tokio::select! {
-        new = serve_until_replaced(&inheritance, &parts, &mut signals, reloads) => (new, Ok(())),
+        new = serve_until_replaced(&plan, &inheritance, &parts, &mut signals, reloads) => (new, Ok(())),
         () = parts.counting.departure() => (None, Err(StartError::Departure)),
     };
     if let Some(new) = replacement {
@@ -230,6 +237,8 @@ async fn start_parts(
         ratelimit,
         outbox,
         alone,
+        plan.requests_path()
+            .and_then(|path| path::absolute(path).ok()),
     );
     let parts = Arc::new(parts);
     let node_socket = plan.config.node_socket.clone();
@@ -240,9 +249,11 @@ async fn start_parts(
         tokio::spawn(questions::listen(socket, parts.clone()));
     }
     closed_ports::report(plan, gateway.clone());
+    if let Some(path) = plan.requests_path() {
+        tokio::spawn(KEYS.follow(path, gateway.admission().clone()));
+        tokio::spawn(OVERRIDES.follow(path, gateway.admission().clone()));
+    }
     if let Some(file) = plan.requests.take() {
-        tokio::spawn(KEYS.follow(&file.path, gateway.admission().clone()));
-        tokio::spawn(OVERRIDES.follow(&file.path, gateway.admission().clone()));
         file.follow(gateway, parts.versions.clone());
     } else if plan.needs_document() {
         let state_dir = plan.config.state_dir.clone();
@@ -323,6 +334,7 @@ async fn become_ready(
 
 /// Returns a new process when it serves, and `None` after a signal to stop.
 async fn serve_until_replaced(
+    plan: &Plan,
     inheritance: &Inheritance,
     parts: &RunningGate,
     signals: &mut Signals,
@@ -350,6 +362,7 @@ async fn serve_until_replaced(
                 }
             }
             Err(error) => {
+                plan.gate_file.iter().for_each(GateFile::note_failed_reload);
                 error!("cannot reload: {error}; this process goes on");
                 systemd.notify("READY=1");
             }

@@ -78,6 +78,8 @@ impl Socket {
 pub(super) struct Sockets {
     pub unused: Vec<Socket>,
     pub used: Vec<Socket>,
+    /// True if systemd has started the gate, and so can open ports for it.
+    pub has_systemd: bool,
 }
 
 impl Sockets {
@@ -99,7 +101,7 @@ impl Sockets {
                 purpose,
                 advice: self
                     .overlap(&address)
-                    .or_else(|| advice(&address, &source))
+                    .or_else(|| advice(&address, &source, self.has_systemd))
                     .unwrap_or_default(),
                 address,
                 source,
@@ -125,7 +127,7 @@ impl Sockets {
     }
 
     /// Returns advice if an inherited socket has the same port on another address. Such a socket is never used
-    /// instead, since more hosts may reach it than the host file allows.
+    /// instead, since more hosts may reach it than the gate file allows.
     fn overlap(&self, wanted: &SocketAddress) -> Option<String> {
         let port = wanted.port()?;
         let socket = self
@@ -135,7 +137,7 @@ impl Sockets {
         let own = &socket.address;
         Some(if socket.is_from_systemd {
             format!(
-                "; systemd has opened {own}, write the same address in the unit and in the host file"
+                "; systemd has opened {own}, write the same address in the unit and in the gate file"
             )
         } else {
             format!("; the running gate listens on {own}, restart it to change the address")
@@ -151,8 +153,11 @@ impl Sockets {
     }
 }
 
-fn advice(address: &SocketAddress, error: &io::Error) -> Option<String> {
+fn advice(address: &SocketAddress, error: &io::Error, has_systemd: bool) -> Option<String> {
     match (address, error.kind()) {
+        (SocketAddress::Tcp(_), io::ErrorKind::PermissionDenied) if !has_systemd => Some(
+            "; choose a port from 1024 on, or allow lower ones with `sudo setcap cap_net_bind_service=+ep $(which weir-gate)`".to_owned(),
+        ),
         (SocketAddress::Tcp(_), io::ErrorKind::PermissionDenied) => Some(
             "; choose a port from 1024 on, or list exactly this address in weir-gate.socket"
                 .to_owned(),

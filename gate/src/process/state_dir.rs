@@ -2,6 +2,7 @@
 
 use std::{
     ffi::OsString,
+    net::SocketAddr,
     os::unix::ffi::OsStrExt as _,
     path::{self, Path, PathBuf},
 };
@@ -19,7 +20,7 @@ pub fn state_home(variable: impl Fn(&str) -> Option<OsString>) -> Option<PathBuf
         .find(|directory| directory.is_absolute())
 }
 
-/// Returns the directory of a gate whose host file sets `state_dir`, or names the requests file. It lies below
+/// Returns the directory of a gate whose gate file sets `state_dir`, or names the requests file. It lies below
 /// `state_dir`, apart from the files that the gate has as a part of a fleet.
 pub(super) fn of_host_file(config: &Config) -> Option<PathBuf> {
     if config.has_state_dir {
@@ -34,8 +35,21 @@ pub(super) fn of_user(state_home: &Path, requests: &Path) -> Option<PathBuf> {
     Some(state_home.join("weir").join(name_for(requests)?))
 }
 
+/// Returns the directory of `weir gate --to`, which the same options find again.
+pub(super) fn of_text(state_home: &Path, requests: &str, listen: &[SocketAddr]) -> PathBuf {
+    let addresses = Vec::from_iter(listen.iter().map(SocketAddr::to_string)).join(" ");
+    state_home
+        .join("weir")
+        .join(hashed(format!("{addresses}\n{requests}").as_bytes()))
+}
+
 /// Links are not resolved, since a new version of the file may be a new target of its link.
 fn name_for(requests: &Path) -> Option<String> {
-    let hash = blake3::hash(path::absolute(requests).ok()?.as_os_str().as_bytes());
-    Some(hash.to_hex()[..NAME_DIGITS].to_owned())
+    Some(hashed(
+        path::absolute(requests).ok()?.as_os_str().as_bytes(),
+    ))
+}
+
+fn hashed(bytes: &[u8]) -> String {
+    blake3::hash(bytes).to_hex()[..NAME_DIGITS].to_owned()
 }

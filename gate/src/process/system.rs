@@ -1,16 +1,9 @@
 //! Variables, files and clocks of a process.
 
-use std::{
-    ffi::OsString,
-    fs::{self, File},
-    io::{self, Read as _},
-    path::Path,
-};
+use std::{ffi::OsString, fs, path::Path};
 
-use weir_language::Outcome;
-
-/// Maximum size of a host file or a requests file. A larger one is refused.
-const MAX_FILE_BYTES: u64 = 16 << 20;
+use weir_language::{FileKind, Outcome};
+use weir_system::bounded;
 
 /// Converts the names and values of variables.
 pub fn as_text(
@@ -32,30 +25,29 @@ pub(super) fn boot_clock_offset() -> Option<String> {
     )
 }
 
-/// Reads and checks a file, and adds a line to `problems` for each error and warning.
+/// Reads and checks a file, and adds a line to `problems` for each error and warning. The error is the first of those errors.
 pub(super) fn read_checked<T>(
     path: &Path,
+    kind: FileKind,
     check: impl FnOnce(&str) -> Outcome<T>,
     problems: &mut Vec<String>,
-) -> Option<T> {
+) -> Result<T, String> {
     let name = path.display();
-    let text = read(path).map_err(|error| format!("{name}: error: cannot read it: {error}"));
-    let text = text.and_then(|bytes| {
+    let bytes = bounded::read(path, kind.max_bytes())
+        .map_err(|error| format!("{name}: error: cannot read it: {error}"));
+    let text = bytes.and_then(|bytes| {
         weir_language::decoded(bytes)
             .map_err(|error| format!("{name}:{}: error: {error}", error.line))
     });
-    let outcome = check(&text.map_err(|error| problems.push(error)).ok()?);
-    let found = outcome.problems.iter();
-    problems.extend(found.map(|problem| format!("{name}:{problem}")));
-    outcome.value
-}
-
-fn read(path: &Path) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    let mut file = File::open(path)?.take(MAX_FILE_BYTES + 1);
-    if file.read_to_end(&mut bytes)? as u64 > MAX_FILE_BYTES {
-        let most = MAX_FILE_BYTES >> 20;
-        return Err(io::Error::other(format!("it is larger than {most} MiB")));
-    }
-    Ok(bytes)
+    let text = text.inspect_err(|error| problems.push(error.clone()))?;
+    let outcome = check(&text).expecting(kind, &text);
+    problems.extend(
+        outcome
+            .problems
+            .iter()
+            .map(|problem| format!("{name}:{problem}")),
+    );
+    outcome
+        .into_result()
+        .map_err(|errors| format!("{name}:{}", errors[0]))
 }

@@ -1,4 +1,4 @@
-//! `weir-gate --check`, and the host files and units in `deploy/`.
+//! `weir-gate --check`, and the gate files and units in `deploy/`.
 
 use std::{fs, process::Command, time::Duration};
 
@@ -12,7 +12,7 @@ use super::support::{Gate, PROGRAM};
 const EXAMPLE: &str = include_str!("../../../deploy/examples/gate.toml");
 const DEPLOY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy");
 
-/// Returns the exit code and all output of `--check` for a host file. `DIR` stands for its directory.
+/// Returns the exit code and all output of `--check` for a gate file. `DIR` stands for its directory.
 fn check(gate: &Gate, host_file: &str) -> (i32, String) {
     let directory = gate.directory().display().to_string();
     gate.write("gate.toml", &host_file.replace("DIR", &directory));

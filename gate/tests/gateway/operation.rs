@@ -68,7 +68,7 @@ async fn a_changed_requests_file_is_followed_and_a_broken_one_is_named() {
     let gate = Gate::new(&old.requests("")).start().await;
     gate.write("edge.toml", &new.requests("timout = \"1s\""));
     gate.logs("edge.toml:9:1: error: unknown key").await;
-    gate.logs("version 1 stays in force").await;
+    gate.logs("revision 1 stays in force").await;
     fs::remove_file(gate.directory().join("edge.toml")).unwrap();
     gate.logs("edge.toml: error: cannot read it").await;
     gate.get("/", &[]).await;

@@ -139,7 +139,7 @@ pub(super) async fn read_fleet(
         if Instant::now() >= deadline {
             return Err(stored.err().unwrap_or_else(|| {
                 Status::unavailable(format!(
-                    "ZooKeeper lacks version {enforced} of the limits, which the next leader stores again"
+                    "ZooKeeper lacks revision {enforced} of the limits, which the next leader stores again"
                 ))
             }));
         }

@@ -105,7 +105,7 @@ impl Daemon {
             waiting.filter(|own| version.is_none_or(|version| version == own.trial.fallback));
         let LocalTrial { document, .. } = asked.ok_or_else(|| {
             Status::failed_precondition(
-                "a host alone keeps only the version before the one on trial; to return to another version, \
+                "a standalone node keeps only the revision before the one on trial; to return to another one, \
                  apply its file",
             )
         })?;
@@ -130,7 +130,7 @@ impl Daemon {
         };
         match due {
             TrialAction::RollBack(version) => {
-                warn!(%version, "version was not confirmed in time; returning to the previous one");
+                warn!(%version, "the revision was not confirmed in time; returning to the previous one");
                 if let Err(status) = self.roll_back_local(None) {
                     error!(
                         error = status.message(),

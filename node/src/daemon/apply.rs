@@ -281,10 +281,10 @@ pub(super) async fn wait_until_active(
     match timeout(ACTIVATION_TIMEOUT, zookeeper.activated(version)).await {
         Ok(true) => Ok(()),
         Ok(false) => Err(Status::aborted(format!(
-            "version {version} was replaced before it came into force"
+            "revision {version} was replaced before it came into force"
         ))),
         Err(_) => Err(Status::deadline_exceeded(format!(
-            "version {version} is stored, and becomes active as soon as a majority of voters has prepared it; the \
+            "revision {version} is stored, and becomes active as soon as a majority of voters has prepared it; the \
              daemons' logs show what is missing"
         ))),
     }

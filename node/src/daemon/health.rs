@@ -7,9 +7,10 @@ use weir_coord_core::{leader::MemberView, partitions::GateView};
 use weir_model::{
     LimitId, Nanos,
     health::{HostHealth, ProcessHealth, boot_unix_ms},
+    time::millis,
 };
-use weir_proto::admin::v1::Ailment;
-use weir_system::unix_time;
+use weir_proto::admin::v1::{Ailment, RejectedFile};
+use weir_system::{rejections, unix_time};
 
 /// The change of the wall clock against the boot clock from which it is reported. An unchanged value is not sent.
 const MIN_CLOCK_STEP_MS: u64 = 100;
@@ -37,7 +38,7 @@ impl OwnHealth {
         own
     }
 
-    /// Looks at the log and the certificates. Call it about once a second.
+    /// Looks at the log, the certificates and the followed files. Call it about once a second.
     pub(super) fn check(&mut self, is_state_overdue: bool) {
         self.overdue_checks = if is_state_overdue {
             self.overdue_checks.saturating_add(1)
@@ -45,6 +46,7 @@ impl OwnHealth {
             0
         };
         self.health.has_bad_disk = self.overdue_checks >= BAD_DISK_CHECKS;
+        self.health.has_rejected_file = rejections::rejected().next().is_some();
         self.health.process = ProcessHealth {
             has_blocked_log: weir_logs::is_blocked(),
             certificate_end_s: weir_tls::earliest_certificate_end(),
@@ -98,6 +100,7 @@ pub(super) fn ailments(member: &MemberView, gates: &[&GateView], notes: &Notes) 
                 || live_gates().any(|gate| gate.health.process.has_blocked_log),
         ),
         (Ailment::WrongClock, health.verdict.has_wrong_clock),
+        (Ailment::RejectedFile, health.reported.has_rejected_file),
     ];
     found
         .into_iter()
@@ -115,4 +118,14 @@ pub(super) fn certificate_end_s(member: &MemberView, gates: &[&GateView]) -> Opt
         .chain([member.health.reported.process])
         .filter_map(|process| process.certificate_end_s)
         .min()
+}
+
+/// Returns the files whose latest edit this daemon has rejected.
+pub(super) fn rejected_files() -> Vec<RejectedFile> {
+    let files = rejections::rejected().map(|(file, rejection)| RejectedFile {
+        file,
+        problem: rejection.problem,
+        since_ms: millis(rejection.since.elapsed()),
+    });
+    files.collect()
 }

@@ -23,7 +23,7 @@ use crate::rpc::{
 type ReplySender<T> = oneshot::Sender<Reply<T>>;
 
 /// Error on a host without a fleet.
-const ALONE: &str = "this host is alone: versions are stored only in ZooKeeper";
+const ALONE: &str = "this host is alone: revisions are stored only in ZooKeeper";
 
 impl Daemon {
     /// Confirms the policy that is on trial.
@@ -193,7 +193,7 @@ async fn roll_back(
     }
     let target = request.version.map_or(last, PolicyVersion);
     if target == current.version && !is_coming {
-        let already = format!("version {target} is in force already");
+        let already = format!("revision {target} is in force already");
         return Err(Status::failed_precondition(already));
     }
     let document = match target {
@@ -210,7 +210,7 @@ async fn roll_back(
     let policy = checked.into_result().map_err(|problems| {
         let lines: Vec<String> = problems.iter().map(ToString::to_string).collect();
         let problems = lines.join("\n");
-        let message = format!("version {target} is no longer a valid document:\n{problems}");
+        let message = format!("revision {target} is no longer a valid document:\n{problems}");
         Status::failed_precondition(message)
     })?;
     let publication = Publication {

@@ -12,9 +12,11 @@ use weir_model::{
     Limit, LimitId, Nanos, Policy,
     experiment::Record,
     exposition::{Exposition, Kind},
+    health::write_followed_files,
     policy::{Mode, OnExpiry, Promise},
 };
 use weir_proto::admin::v1;
+use weir_system::rejections;
 
 use super::{
     bans::BanMetrics, coordination::LeaderView, gateway_metrics, known::KnownMetrics,
@@ -88,6 +90,7 @@ pub(super) struct Snapshot {
     offenders: OffenderCounts,
     bans: BanMetrics,
     known: KnownMetrics,
+    lists: Vec<v1::PrefixList>,
 }
 
 impl Snapshot {
@@ -128,6 +131,7 @@ impl Snapshot {
             offenders: view.bans.offenders().counts(weir_loader::now()),
             bans: view.bans.metrics(),
             known: enforcement.known().metrics(),
+            lists: view.lists(enforcement.lists().report()),
         }
     }
 
@@ -158,6 +162,11 @@ impl Snapshot {
 
     fn health(&self, text: &mut Exposition) {
         weir_tls::write_certificate_ends(text);
+        let lists = self
+            .lists
+            .iter()
+            .map(|list| (list.path.clone(), list.has_fault));
+        write_followed_files(&rejections::followed().chain(lists).collect(), text);
         let help = "Log lines that were lost because standard error took none.";
         text.family("weir_log_lines_lost_total", Kind::Counter, help)
             .sample(&[], weir_logs::lost_lines());
@@ -184,7 +193,11 @@ impl Snapshot {
             "weir_sick_members",
             "Members that are silent or work badly; `weir status` names them. Leader only.",
             members()
-                .filter(|(_, member)| !member.ailments.is_empty())
+                .filter(|(_, member)| {
+                    member
+                        .ailments()
+                        .any(|ailment| ailment != v1::Ailment::RejectedFile)
+                })
                 .count(),
         );
     }

@@ -574,6 +574,7 @@ impl Daemon {
                     trial: self.trial(),
                     interfaces: self.interfaces(),
                     interface_problems: self.attachments.problems(),
+                    rejected_files: health::rejected_files(),
                     ..self.view().status()
                 };
                 let _ = reply_to.send(self.with_leader(status));
@@ -591,6 +592,9 @@ impl Daemon {
                 reply_to,
             } => {
                 let _ = reply_to.send(self.view().explain(source, shows_arms));
+            }
+            DaemonRequest::LastSecond(reply_to) => {
+                let _ = reply_to.send(self.view().last_second());
             }
             DaemonRequest::Demand(reply_to) => {
                 let _ = reply_to.send(self.view().demand());

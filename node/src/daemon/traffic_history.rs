@@ -43,10 +43,13 @@ pub(super) struct LimitHistory {
     last: Option<(Nanos, LimitCounters)>,
     pub(super) spans: VecDeque<Span>,
     minutes: VecDeque<Minute>,
+    /// The traffic since the recorder's last step.
     pub(super) step: Step,
+    /// The traffic between the last two readings.
+    pub(super) latest: Step,
 }
 
-/// The tokens since the recorder's last step.
+/// The tokens of some seconds.
 #[derive(Debug, Default)]
 pub(super) struct Step {
     seconds: f64,
@@ -56,6 +59,12 @@ pub(super) struct Step {
 }
 
 impl Step {
+    /// Returns the offered, the admitted and the dropped tokens per second.
+    pub(super) fn rates(&self) -> [f64; 3] {
+        [self.offered, self.admitted, self.dropped]
+            .map(|tokens| tokens as f64 / self.seconds.max(f64::MIN_POSITIVE))
+    }
+
     pub(super) fn tally(&self) -> Tally {
         let elsewhere = self.offered.saturating_sub(self.admitted + self.dropped);
         let columns = [
@@ -196,12 +205,19 @@ impl LimitHistory {
         let admitted = counted
             .admitted_tokens()
             .saturating_sub(before.admitted_tokens());
+        let dropped = counted
+            .dropped_tokens()
+            .saturating_sub(before.dropped_tokens());
+        self.latest = Step {
+            seconds,
+            offered,
+            admitted,
+            dropped,
+        };
         self.step.seconds += seconds;
         self.step.offered += offered;
         self.step.admitted += admitted;
-        self.step.dropped += counted
-            .dropped_tokens()
-            .saturating_sub(before.dropped_tokens());
+        self.step.dropped += dropped;
         let minute = self.minute(now.0 / MINUTE_NANOS, share);
         minute.seconds += seconds;
         minute.offered += offered;
@@ -316,6 +332,15 @@ mod tests {
         };
         assert_eq!(told[1].dropped, [dropped("over_limit", 59 * 3)]);
         assert_eq!(told[0].dropped, [dropped("over_limit", 31 * 3)]);
+    }
+
+    #[test]
+    fn the_rates_of_the_first_second_of_traffic_add_up() {
+        let mut past = LimitHistory::default();
+        for (second, (admitted, over)) in (0..).zip([(0, 0), (0, 0), (10, 40)]) {
+            past.observe(&counted(admitted, over), 10.0, Nanos(second * SECOND));
+        }
+        assert_eq!(past.latest.rates(), [50.0, 10.0, 40.0]);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Replies about the traffic of the last minutes.
 
-use weir_model::{Limit, Nanos, Policy};
+use weir_model::{Limit, LimitId, Nanos, Policy};
 use weir_proto::admin::v1;
 
 use super::{traffic_history::MAX_LIMITS, view::View};
@@ -26,6 +26,17 @@ impl View<'_> {
             spans: spans.map(|span| (span.seconds, span.offered)).collect(),
             minutes: past.to_reply(weir_loader::now()),
         })
+    }
+
+    /// Returns all limits with this host's rates over the last second. Those without a history keep the rates of a tick.
+    pub(super) fn last_second(&self) -> v1::LimitsReply {
+        let mut reply = self.limits(0);
+        for row in &mut reply.limits {
+            if let Some(past) = self.traffic_history.limits.get(&LimitId::of(&row.name)) {
+                [row.offered, row.admitted, row.dropped] = past.latest.rates();
+            }
+        }
+        reply
     }
 
     /// Returns the traffic of the current step, and the things whose changes the history marks.

@@ -418,7 +418,7 @@ impl View<'_> {
     }
 
     /// Returns the lists of the active policy by their paths.
-    fn lists(&self, reports: &[ListReport]) -> Vec<v1::PrefixList> {
+    pub(super) fn lists(&self, reports: &[ListReport]) -> Vec<v1::PrefixList> {
         if reports.is_empty() {
             return Vec::new();
         }
@@ -703,7 +703,7 @@ impl View<'_> {
             rate: per_second(limit.budget.rate),
             share: per_second(kept.unwrap_or(held.rate)),
             floor: per_second(limit.floor.rate),
-            offered: per_second(share.rates.offered),
+            offered: per_second(super::sums::offered(&share.rates)),
             admitted: per_second(share.rates.admitted),
             dropped: per_second(share.rates.dropped),
             lease_left_ms: (is_leased && !is_endless(share.held.lease_left)).then(|| millis(left)),

@@ -7,7 +7,7 @@ use std::{
 };
 
 use nix::unistd::{Gid, Uid, getegid, geteuid, setegid, seteuid, setgroups, setresgid, setresuid};
-use tracing::{info, warn};
+use tracing::{debug, info, warn};
 
 use super::{account::Account, capabilities, error::PrivilegeError, proof};
 
@@ -127,9 +127,9 @@ impl Unprivileged {
             uid = self.uid(),
             gid = getegid().as_raw(),
             is_bounding_set_empty,
-            load = %refusal,
-            "privileges dropped: no capability is left, and the kernel refused to load a program"
+            "privileges dropped"
         );
+        debug!(%refusal, "no capability is left, so the kernel refuses further programs");
         Ok(())
     }
 

@@ -31,7 +31,7 @@ const OWN_COPY_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) fn status(error: PolicyError) -> Status {
     match error {
         PolicyError::OnTrial(version) => Status::failed_precondition(format!(
-            "version {version} waits to be confirmed: `weir confirm --document requests` keeps it, \
+            "revision {version} waits to be confirmed: `weir confirm --document requests` keeps it, \
              `weir rollback --document requests` ends it"
         )),
         error => policy_status(&error),
@@ -100,7 +100,7 @@ impl LocalCopy {
         }
         if target == state.version {
             return Err(Status::failed_precondition(format!(
-                "version {target} is in force already"
+                "revision {target} is in force already"
             )));
         }
         let document = self.version(target).await?;
@@ -163,7 +163,7 @@ impl LocalCopy {
             .map_err(|problems| {
                 let problems = lines(&problems);
                 Status::failed_precondition(format!(
-                    "this node cannot read version {version}:\n{problems}"
+                    "this node cannot read revision {version}:\n{problems}"
                 ))
             })?;
         let stored = Arc::new(stored);

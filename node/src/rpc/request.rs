@@ -39,6 +39,8 @@ pub enum DaemonRequest {
         /// The channel for the reply.
         reply_to: oneshot::Sender<Reply<v1::LimitsReply>>,
     },
+    /// Get all limits with the rates of the last second on this host.
+    LastSecond(oneshot::Sender<v1::LimitsReply>),
     /// Get the data of a live view.
     Overview(
         v1::OverviewRequest,

@@ -40,6 +40,7 @@ impl MergeLocal for v1::StatusReply {
             connection_failure: own.connection_failure,
             fleet_id: own.fleet_id,
             is_cut_off: own.is_cut_off,
+            rejected_files: own.rejected_files,
             ..self
         }
     }

@@ -38,7 +38,7 @@ use crate::{
     config::{self, XdpMode},
     daemon::{Coordination, Daemon, Enforcement, Inputs, NodeInfo, StateFile, Ticks},
     privileges::Unprivileged,
-    rpc::{DaemonRequest, MAX_WAITING_REQUESTS, Reply, RequestSender},
+    rpc::{DaemonRequest, MAX_WAITING_REQUESTS, RequestSender},
     serve::{gate::GateRelay, sockets},
 };
 
@@ -291,13 +291,13 @@ async fn print(request_sender: RequestSender, json: bool) {
         periods.tick().await;
         let (reply_to, reply) = oneshot::channel();
         if request_sender
-            .send(DaemonRequest::Limits { top: 0, reply_to })
+            .send(DaemonRequest::LastSecond(reply_to))
             .await
             .is_err()
         {
             return;
         }
-        let Ok(Reply::Complete(reply)) = reply.await else {
+        let Ok(reply) = reply.await else {
             continue;
         };
         let text = if json {

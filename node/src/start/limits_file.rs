@@ -13,12 +13,16 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context as _, anyhow, bail, ensure};
+use anyhow::{anyhow, bail, ensure};
 use tokio::sync::oneshot;
 use tracing::{error, info};
-use weir_language::{Draft, Scope, Severity};
+use weir_language::{Draft, FileKind, Problem, Scope, Severity};
 use weir_proto::admin::v1;
-use weir_system::follow::{Follower, Stamp, Wait};
+use weir_system::{
+    bounded,
+    follow::{Follower, Stamp, Wait},
+    rejections::FileState,
+};
 
 use super::signals::Hangup;
 use crate::{
@@ -32,6 +36,9 @@ const FOLLOWED_VERSION: u64 = 2;
 /// Time between two looks at the file.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// A message from the parent: the text of the file, or the reason why it cannot be read.
+type Change = Result<String, String>;
+
 /// A limits file without errors.
 #[derive(Clone, Debug)]
 pub struct LimitsFile {
@@ -43,20 +50,25 @@ pub struct LimitsFile {
 }
 
 impl LimitsFile {
-    /// Checks the text of a file and its lists, and prints every problem. Returns `None` if one is an error.
-    #[must_use]
-    pub fn check(path: &Path, text: String) -> Option<Self> {
+    /// Checks the text of a file and its lists, and prints every problem.
+    ///
+    /// # Errors
+    ///
+    /// The problems that are errors; at least one.
+    pub fn check(path: &Path, text: String) -> Result<Self, Vec<Problem>> {
         let Draft {
             outcome,
             document,
             version,
             ..
         } = Scope::OneHost.draft(&text);
-        let outcome = outcome.with_lists(Severity::Error, read_list);
+        let outcome = outcome
+            .with_lists(Severity::Error, read_list)
+            .expecting(FileKind::Packets, &text);
         for problem in &outcome.problems {
             logs::print_problem(path, problem);
         }
-        outcome.value.map(|_| Self {
+        outcome.into_result().map(|_| Self {
             path: path.to_owned(),
             text,
             version,
@@ -94,8 +106,9 @@ impl LimitsFile {
         })
     }
 
-    fn follow(&mut self, daemon: &UnixStream, reloads: &mpsc::Receiver<()>) {
+    fn follow(&mut self, mut daemon: &UnixStream, reloads: &mpsc::Receiver<()>) {
         let mut follower = Follower::default();
+        let mut was_unreadable = false;
         loop {
             let is_forced = match reloads.recv_timeout(POLL_INTERVAL) {
                 Ok(()) => true,
@@ -108,28 +121,30 @@ impl LimitsFile {
                 Wait::UntilSettled
             };
             let has_changed = follower.take_change(Stamp::of(&self.path), wait);
-            if (has_changed || is_forced)
-                && let Err(error) = self.send(daemon, is_forced)
-            {
-                report_failure(&self.path, &error);
+            if !has_changed && !is_forced {
+                continue;
+            }
+            let change: Change = self.read().map_err(|error| error.to_string());
+            match &change {
+                Ok(text) if *text == self.text && !is_forced && !was_unreadable => continue,
+                Ok(text) => self.text.clone_from(text),
+                Err(_) => {}
+            }
+            was_unreadable = change.is_err();
+            if let Err(error) = daemon.write_all(serde_json::json!(change).to_string().as_bytes()) {
+                report_failure(&self.path, &error.into());
             }
         }
     }
 
-    /// Reads the file, and sends its text as a JSON string.
-    fn send(&mut self, mut daemon: &UnixStream, is_forced: bool) -> anyhow::Result<()> {
+    fn read(&self) -> anyhow::Result<String> {
         // Reading from a pipe would block.
         ensure!(
             fs::metadata(&self.path)?.is_file(),
             "it is not a regular file"
         );
-        let text = weir_language::decoded(fs::read(&self.path)?)
-            .map_err(|error| anyhow!("line {}: {error}", error.line))?;
-        if is_forced || text != self.text {
-            daemon.write_all(&serde_json::to_vec(&text)?)?;
-            self.text = text;
-        }
-        Ok(())
+        let bytes = bounded::read(&self.path, FileKind::Packets.max_bytes())?;
+        weir_language::decoded(bytes).map_err(|error| anyhow!("line {}: {error}", error.line))
     }
 
     /// Starts the daemon's threads, which receive and apply each text from the parent.
@@ -148,18 +163,24 @@ impl LimitsFile {
 /// Applies each text until the parent has ended. A refused one is tried again whenever one of its lists changes.
 fn apply_each(
     path: &Path,
-    texts: &mpsc::Receiver<String>,
+    texts: &mpsc::Receiver<Change>,
     request_sender: &RequestSender,
 ) -> Option<()> {
+    let state = FileState::new(path);
     let mut text = texts.recv().ok()?;
     loop {
-        let lists = Scope::OneHost.draft(&text).outcome.lists;
+        let lists = text
+            .as_ref()
+            .map(|text| Scope::OneHost.draft(text).outcome.lists)
+            .unwrap_or_default();
         let stamps = || Vec::from_iter(lists.iter().map(|list| Stamp::of(&list.path)));
         let mut follower = Follower::new(stamps());
-        match apply(path, text.clone(), request_sender) {
+        let applied = apply(path, text.clone(), request_sender);
+        state.record(&applied.as_ref().map_err(anyhow::Error::root_cause));
+        match applied {
             Ok(version) => {
                 info!(
-                    "read {} again; version {version} is in force",
+                    "read {} again; revision {version} is in force",
                     path.display()
                 );
                 text = texts.recv().ok()?;
@@ -181,8 +202,9 @@ fn apply_each(
 }
 
 /// Applies a text as `weir apply` does, and returns the new version.
-fn apply(path: &Path, text: String, request_sender: &RequestSender) -> anyhow::Result<u64> {
-    let file = LimitsFile::check(path, text).context("it has errors")?;
+fn apply(path: &Path, change: Change, request_sender: &RequestSender) -> anyhow::Result<u64> {
+    let file = LimitsFile::check(path, change.map_err(anyhow::Error::msg)?)
+        .map_err(|errors| anyhow!("{}:{}", path.display(), errors[0]).context("it has errors"))?;
     let request = v1::ApplyRequest {
         document: file.text,
         ..v1::ApplyRequest::default()

@@ -307,6 +307,7 @@ impl From<v1::HostHealth> for HostHealth {
             machine: wire.machine,
             has_bad_disk: wire.has_bad_disk,
             has_doubted_its_link: wire.has_doubted_its_link,
+            has_rejected_file: wire.has_rejected_file,
             process: ProcessHealth {
                 has_blocked_log: wire.has_blocked_log,
                 certificate_end_s: wire.certificate_end_s,

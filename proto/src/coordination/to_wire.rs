@@ -241,6 +241,7 @@ impl From<HostHealth> for v1::HostHealth {
             machine: health.machine,
             has_bad_disk: health.has_bad_disk,
             has_doubted_its_link: health.has_doubted_its_link,
+            has_rejected_file: health.has_rejected_file,
             has_blocked_log: health.process.has_blocked_log,
             certificate_end_s: health.process.certificate_end_s,
         }

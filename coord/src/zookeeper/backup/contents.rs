@@ -217,7 +217,7 @@ impl Versions {
             .into_iter()
             .find(is_missing)
         {
-            Some(version) => Err(format!("version {version} of the {document} is missing")),
+            Some(version) => Err(format!("revision {version} of the {document} is missing")),
             None => Ok(()),
         }
     }

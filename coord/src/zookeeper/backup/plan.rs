@@ -291,12 +291,14 @@ impl Plan {
         };
         if let Some(action) = action {
             let description = match action {
-                Action::Add => format!("version {version} of the {name}"),
+                Action::Add => format!("revision {version} of the {name}"),
                 Action::Replace => {
-                    format!("version {replaces} of the {name}, by version {version} of the backup")
+                    format!(
+                        "revision {replaces} of the {name}, by revision {version} of the backup"
+                    )
                 }
                 Action::Keep => {
-                    format!("version {replaces} of the {name}; the backup has version {version}")
+                    format!("revision {replaces} of the {name}; the backup has revision {version}")
                 }
             };
             self.step(document.subjects[0], action, 1, description);
@@ -311,7 +313,7 @@ impl Plan {
             });
         if activation.is_some() && fleet.trial.is_some() {
             return Err(format!(
-                "version {replaces} of the {name} waits to be confirmed; confirm it or roll it back first"
+                "revision {replaces} of the {name} waits to be confirmed; confirm it or roll it back first"
             ));
         }
         let in_force = activation

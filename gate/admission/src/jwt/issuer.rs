@@ -9,6 +9,7 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 use tracing::{debug, warn};
+use weir_system::rejections::FileState;
 
 use super::{
     fetch::KeySource,
@@ -89,8 +90,16 @@ async fn keep_fresh(
     let mut next_for_unknown_key = Instant::now();
     let mut reported = None;
     let mut cause: Option<Miss> = None;
+    let file_state = match &source {
+        KeySource::File(path) => Some(FileState::new(path)),
+        KeySource::Discovery(..) | KeySource::Url(..) => None,
+    };
     loop {
-        let problem = refresh(&source, &keys).await.err();
+        let refreshed = refresh(&source, &keys).await;
+        if let Some(state) = &file_state {
+            state.record(&refreshed);
+        }
+        let problem = refreshed.err();
         if let Some(error) = problem.as_ref().filter(|_| problem != reported) {
             let kept = Option::as_ref(&keys.load()).map_or(0, KeySet::len);
             warn!(%source, %error, kept, "cannot fetch the keys of an issuer");

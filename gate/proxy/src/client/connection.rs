@@ -21,9 +21,9 @@ use crate::{
 /// The first line of HTTP/2.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n";
 const MISSING_HEADER: &str = "which is in `trusted_proxies` and sends no valid header of the PROXY protocol; \
-    turn the protocol on in that proxy, or remove `proxy_protocol` from [client] of the host file";
+    turn the protocol on in that proxy, or remove `proxy_protocol` from [client] of the gate file";
 const UNEXPECTED_HEADER: &str = "which sends the PROXY protocol; if it is your proxy, \
-    [client] of the host file needs `proxy_protocol = true`, and its address in `trusted_proxies`";
+    [client] of the gate file needs `proxy_protocol = true`, and its address in `trusted_proxies`";
 
 /// Completes the handshakes, and returns the work of serving the connection. Each stage has its own future, so that a
 /// connection has only the memory of its present one.

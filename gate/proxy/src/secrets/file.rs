@@ -26,10 +26,10 @@ impl SecretText {
 /// The reason why the gate lacks a secret.
 #[derive(Debug, Error)]
 pub enum SecretError {
-    /// The host file names no directory for this secret.
+    /// The gate file names no directory for this secret.
     #[error(
         "the gate has no directory for the secret \"{0}\"; write `secrets = \"/etc/weir/secrets\"` \
-             at the top of the host file, which `--config` names"
+             at the top of the gate file, which `--config` names"
     )]
     NoDirectory(String),
     /// The file cannot be read.

@@ -12,7 +12,10 @@ use std::{
 use arc_swap::ArcSwapOption;
 use tracing::{error, info};
 use weir_admission::in_use::InUse;
-use weir_system::follow::{Follower, Wait};
+use weir_system::{
+    follow::{Follower, Wait},
+    rejections::FileState,
+};
 
 use self::file::SecretText;
 
@@ -43,7 +46,12 @@ impl Secrets {
     /// Returns a secret that follows its file. A new one is read at once, for the first request of its policy.
     pub(crate) fn follow(self: &Arc<Self>, name: &str) -> Arc<Secret> {
         let secret = self.in_use.share(name.to_owned(), || {
-            let secret = Secret::new(name);
+            let secret = Secret {
+                file_state: self
+                    .directory()
+                    .map(|directory| FileState::new(directory.join(name))),
+                ..Secret::new(name)
+            };
             secret.refresh(self.directory.as_deref());
             secret
         });
@@ -73,6 +81,8 @@ pub(crate) struct Secret {
     text: ArcSwapOption<SecretText>,
     /// Compares the content or the error, since a mounted store of secrets need not change any metadata.
     follower: Mutex<Follower<Result<Arc<SecretText>, String>>>,
+    /// `None` without a directory of secrets.
+    file_state: Option<FileState>,
 }
 
 impl Secret {
@@ -81,6 +91,7 @@ impl Secret {
             name: name.to_owned(),
             text: ArcSwapOption::empty(),
             follower: Mutex::default(),
+            file_state: None,
         }
     }
 
@@ -103,6 +114,9 @@ impl Secret {
             return;
         }
         self.text.store(found.clone().ok());
+        if let Some(state) = &self.file_state {
+            state.record(&found);
+        }
         match found {
             Ok(_) => info!(name = self.name, "read a new value of a secret"),
             Err(error) => error!("{error}; its routes respond with 503"),

@@ -38,7 +38,7 @@ impl AllowedSockets {
             warn!(
                 service,
                 %endpoint,
-                "leaving out a socket; add its directory to `socket_directories` in [services] of the host file"
+                "leaving out a socket; add its directory to `socket_directories` in [services] of the gate file"
             );
         }
         allowed

@@ -3,10 +3,11 @@
 use std::{
     fs::File,
     io::{self, Read as _},
-    path::PathBuf,
+    path::{Path, PathBuf},
 };
 
 use weir_gate_core::descriptors::Position;
+use weir_language::FileKind;
 
 use super::{
     document,
@@ -17,7 +18,7 @@ use crate::load_error::LoadError;
 use crate::wire::Limits;
 
 /// Maximum size of a file. A larger one is refused.
-const MAX_FILE_BYTES: u64 = 8 << 20;
+const MAX_FILE_BYTES: u64 = FileKind::Descriptors.max_bytes();
 /// Maximum size of all files together, both on disk and with their aliases expanded. More is refused.
 const MAX_TOTAL_BYTES: u64 = 256 << 20;
 /// Maximum number of warnings about one file. Further ones are dropped.
@@ -107,6 +108,18 @@ impl Directory {
 }
 
 impl Loaded {
+    /// Reads one file.
+    ///
+    /// # Errors
+    ///
+    /// The first problem.
+    pub fn of_file(path: &Path) -> Result<Self, LoadError> {
+        let bytes = File::open(path)
+            .and_then(read)
+            .map_err(|error| LoadError::new(path.display(), error))?;
+        Self::default().add(&path.display().to_string(), &bytes, false)
+    }
+
     /// Adds the content of a file. With `merges` it may continue the domain of an earlier one.
     ///
     /// # Errors
@@ -119,7 +132,11 @@ impl Loaded {
         };
         let mut warnings = Vec::new();
         let text = decoded(bytes).map_err(located)?;
-        let explained = |error| located(with_invisible_cause(error, &text));
+        let explained =
+            |error| match FileKind::of_start(bytes).filter(|kind| *kind != FileKind::Descriptors) {
+                Some(kind) => LoadError::new(name, kind.in_place_of(FileKind::Descriptors.title())),
+                None => located(with_invisible_cause(error, &text)),
+            };
         let root = yaml::parse(&text, &mut warnings).map_err(explained)?;
         self.expanded_bytes += root.as_ref().map_or(0, |root| root.expanded_bytes as u64);
         if self.expanded_bytes > MAX_TOTAL_BYTES {

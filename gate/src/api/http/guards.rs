@@ -49,7 +49,7 @@ fn check_host(head: &Parts) -> Result<(), Problem> {
     Err(Problem::new(
         StatusCode::FORBIDDEN,
         "without a token, `Host` must be localhost or a loopback address; \
-         call http://localhost, or set `token_file` in [api] of the host file",
+         call http://localhost, or set `token_file` in [api] of the gate file",
     ))
 }
 

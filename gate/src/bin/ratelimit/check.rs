@@ -4,7 +4,10 @@ use std::{env, ffi::OsString, path::PathBuf, process::ExitCode};
 
 use clap::{ArgAction, Parser, builder::BoolishValueParser};
 use serde_json::{Value, json};
-use weir_ratelimit::{LoadError, files::Directory};
+use weir_ratelimit::{
+    LoadError,
+    files::{Directory, Loaded},
+};
 
 pub(crate) const NAME: &str = "ratelimit_config_check";
 
@@ -21,7 +24,7 @@ pub(crate) const NAME: &str = "ratelimit_config_check";
   ratelimit -config_dir /data/ratelimit/config"
 )]
 struct Arguments {
-    /// The directory with the limits files
+    /// The directory with the descriptor files, or one such file
     #[arg(long = "config_dir", value_name = "DIR")]
     directory: PathBuf,
     /// Merge files with the same domain
@@ -54,7 +57,7 @@ pub(crate) fn run() -> ExitCode {
         merges_domains: arguments.merges_domains,
         ..Directory::default()
     };
-    let (loaded, error) = match directory.load() {
+    let (loaded, error) = match load(&directory) {
         Ok(loaded) => (loaded, None),
         Err(error) => (Default::default(), Some(error)),
     };
@@ -82,6 +85,15 @@ pub(crate) fn run() -> ExitCode {
         println!("all rate limit configs ok");
     }
     ExitCode::from(u8::from(error.is_some()))
+}
+
+fn load(directory: &Directory) -> Result<Loaded, LoadError> {
+    let path = &directory.path;
+    if path.exists() && !path.is_dir() {
+        Loaded::of_file(path)
+    } else {
+        directory.load()
+    }
 }
 
 /// Turns an option of Go, `-name`, into `--name`.

@@ -40,12 +40,15 @@ Exit codes: 0 stopped; 1 failed, or --check has found errors; 2 wrong usage or c
 struct Cli {
     #[command(subcommand)]
     command: Option<Command>,
-    /// The host file [default: /etc/weir/gate.toml, or none with --requests].
+    /// The gate file [default: /etc/weir/gate.toml, or none with --requests].
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Serve this requests file, and follow its changes, without a fleet.
     #[arg(long, value_name = "FILE")]
     requests: Option<PathBuf>,
+    /// Serve this text of a requests file. `weir gate --to` passes it.
+    #[arg(long, value_name = "TEXT", hide = true, conflicts_with = "requests")]
+    requests_text: Option<String>,
     /// The address for HTTP, in place of `[http] listen` [default with --requests: 127.0.0.1:8080, unless the file has only actions].
     #[arg(long, value_name = "ADDRESS", value_parser = address)]
     listen: Option<SocketAddr>,
@@ -107,6 +110,7 @@ fn gate(cli: Cli) -> anyhow::Result<ExitCode> {
     let arguments = Arguments {
         config: cli.config,
         requests: cli.requests,
+        requests_text: cli.requests_text,
         listen: cli.listen,
         socket: weir_proto::gate::socket_of_user(|name| env::var_os(name)),
         state_home: state_dir::state_home(|name| env::var_os(name)),

@@ -109,7 +109,7 @@ async fn a_check_names_the_flaw_without_the_content() {
     check(&gate, 1, "has several lines");
     gate.write("secrets/key", "sesame\r\n");
     check(&gate, 0, "");
-    check(&gate.without("secrets"), 1, "the host file");
+    check(&gate.without("secrets"), 1, "the gate file");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! `trusted_headers`, and the warnings about a host file that lacks a proxy or a header.
+//! `trusted_headers`, and the warnings about a gate file that lacks a proxy or a header.
 
 use std::process::Command;
 
@@ -9,7 +9,7 @@ use super::{route, subrequest};
 use crate::gateway::support::{Backend, Client, Gate, Reply, get};
 
 const USER: &str = "x-forwarded-user";
-/// The start of the warning about a header that the host file lacks.
+/// The start of the warning about a header that the gate file lacks.
 const UNLISTED: &str = "the limit \"users\" reads the header \"x-forwarded-user\"";
 const ONE_FOR_EACH_USER: &str =
     "[[limit]]\nname = 'users'\nper = ['header:x-forwarded-user']\nrate = '1 requests/day'\n";

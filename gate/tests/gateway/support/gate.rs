@@ -74,19 +74,19 @@ impl Gate {
         gates
     }
 
-    /// Sets a key of the host file to a TOML value: `set("http.redirect", true)`.
+    /// Sets a key of the gate file to a TOML value: `set("http.redirect", true)`.
     pub(crate) fn set(mut self, key: &str, value: impl ToString) -> Self {
         self.launcher.set(key, &value.to_string());
         self
     }
 
-    /// Removes a key of the host file.
+    /// Removes a key of the gate file.
     pub(crate) fn without(mut self, key: &str) -> Self {
         self.launcher.remove(key);
         self
     }
 
-    /// Sets a key of the host file to a string.
+    /// Sets a key of the gate file to a string.
     pub(crate) fn set_text(mut self, key: &str, text: impl ToString) -> Self {
         self.launcher.set_text(key, &text.to_string());
         self

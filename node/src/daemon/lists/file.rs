@@ -1,8 +1,7 @@
 //! Files with prefix lists, and their copies in the state directory.
 
 use std::{
-    fs,
-    io::{self, Read as _},
+    fs, io,
     path::{Path, PathBuf},
 };
 
@@ -10,7 +9,7 @@ use tracing::warn;
 use weir_language::{MAX_LIST_BYTES, prefix_list};
 use weir_model::{LimitId, prefix::Prefix};
 use weir_system::{
-    durable,
+    bounded, durable,
     follow::{Follower, Stamp, Wait},
 };
 
@@ -103,15 +102,7 @@ pub(crate) fn read_list(path: &str) -> Result<Vec<u8>, String> {
         if !fs::metadata(path)?.is_file() {
             return Err(io::Error::other("it is not a regular file"));
         }
-        let mut bytes = Vec::new();
-        let file = fs::File::open(path)?;
-        file.take(MAX_LIST_BYTES + 1).read_to_end(&mut bytes)?;
-        if bytes.len() as u64 > MAX_LIST_BYTES {
-            return Err(io::Error::other(format!(
-                "it has more than {MAX_LIST_BYTES} bytes"
-            )));
-        }
-        Ok(bytes)
+        bounded::read(path, MAX_LIST_BYTES)
     };
     read().map_err(|error| error.to_string())
 }

@@ -145,7 +145,7 @@ fn an_unconfirmed_version_is_neither_restored_nor_replaced() {
     assert!(
         refusal
             .unwrap()
-            .contains("version 2 of the requests file waits")
+            .contains("revision 2 of the requests file waits")
     );
 }
 
@@ -196,7 +196,7 @@ fn malformed_znodes_are_named() {
         (
             "/requests",
             r#"{"version":3,"before":0}"#,
-            "version 3 of the requests file is missing",
+            "revision 3 of the requests file is missing",
         ),
         ("/large", &"x".repeat(1_000_001), "more than 1000000 bytes"),
     ] {
