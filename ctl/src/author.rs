@@ -3,6 +3,7 @@
 
 use std::{env, fs};
 
+use nix::unistd::{User, getuid};
 use weir_proto::admin::v1;
 
 /// Maximum length that a daemon accepts, in bytes.
@@ -11,12 +12,13 @@ const BYTES_MAX: usize = 128;
 const USERS: [&str; 3] = ["SUDO_USER", "USER", "LOGNAME"];
 const HOST: &str = "/proc/sys/kernel/hostname";
 
-/// Returns `user@host`; `None` if the environment has no user.
+/// Returns `user@host`; `None` if neither the environment nor the user id gives a name.
 pub(crate) fn author() -> Option<v1::Author> {
     let user = USERS.iter().find_map(|name| {
         let user = env::var(name).ok()?;
         (!user.is_empty()).then_some(user)
-    })?;
+    });
+    let user = user.or_else(|| Some(User::from_uid(getuid()).ok()??.name))?;
     let host = fs::read_to_string(HOST).unwrap_or_default();
     Some(v1::Author {
         name: named(&user, host.trim_end()),

@@ -21,7 +21,7 @@ pub(crate) use self::{
     ban::{Ban, Targets, Unban},
     customer::{CustomerCommand, Customers, SetOverrides, UnsetOverrides},
     experiment::{ExperimentCommand, Experiments, Plan, Rollout},
-    help::parse,
+    help::{GROUPS, parse},
     key::{AddKey, KeyCommand, Keys},
     questions::{Explain, Explained, LimitsCommand},
     register::RegisterArguments,
@@ -46,13 +46,13 @@ const MAX_CONFIRMATION_TIME: Duration = Duration::from_secs(86_400);
 /// The shortest time for which a host keeps a lock. It leaves the command a second to end.
 const MIN_KEEPING_TIME: Duration = Duration::from_secs(5);
 
-/// Rate limits for a fleet of edge hosts, enforced in XDP and coordinated through ZooKeeper.
+/// Weir enforces one rate limit across all your servers, without Redis or any other central counter.
 #[derive(Parser, Debug)]
 #[command(
     name = "weir",
     version,
     max_term_width = MAX_HELP_WIDTH,
-    after_help = "Example: weir check limits.toml && weir apply limits.toml && weir status"
+    after_help = "Example: weir gate --to http://127.0.0.1:9000 --rate \"2 requests/min\""
 )]
 pub(crate) struct Cli {
     /// Address of any node of the fleet: unix:/PATH, https://HOST:PORT, or http://HOST:PORT without
@@ -67,7 +67,7 @@ pub(crate) struct Cli {
     pub(crate) address: Address,
     #[command(flatten)]
     pub(crate) certificates: Certificates,
-    /// Maximum time to wait for an answer.
+    /// Maximum time to wait for a response.
     #[arg(
         long,
         global = true, help_heading = GLOBAL,
@@ -86,7 +86,7 @@ pub(crate) struct Cli {
 /// Files for https://HOST:PORT.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Certificates {
-    /// Certificate of the fleet's authority, for https://HOST:PORT.
+    /// Certificate of the fleet's CA, for https://HOST:PORT.
     #[arg(long, global = true, help_heading = GLOBAL, env = "WEIR_CA", value_name = "FILE")]
     pub(crate) ca: Option<PathBuf>,
     /// Your certificate. It contains a role, read or operate.
@@ -99,16 +99,29 @@ pub(crate) struct Certificates {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
-    /// Check a limits, requests or experiment file, and print every problem. Nothing is applied.
-    #[command(after_help = "Example: weir check /etc/weir/limits.toml")]
+    /// Check a file of any kind, and print every problem. Nothing is applied.
+    #[command(after_help = "Example: weir check /etc/weir/limits.toml\n\n\
+                      The content shows the kind of the file. A node file needs weir-node on this host, a gate file \
+                      weir-gate, and a descriptor file ratelimit.")]
     Check {
-        #[command(flatten)]
-        checked: File,
+        /// The file; - for standard input.
+        #[arg(value_name = "FILE")]
+        file: Source,
         /// Check the arms of an experiment against the flags, routes and limits of this requests file.
         #[arg(long, value_name = "FILE")]
         requests: Option<Source>,
     },
-    /// Apply a limits file or a requests file to the whole fleet.
+    /// Print the JSON Schema of a kind of file, with which editors complete and explain its keys.
+    #[command(
+        after_help = "Example: weir schema requests > requests.schema.json\n\n\
+                      For Taplo and Even Better TOML, begin the file with the line `#:schema ./requests.schema.json`."
+    )]
+    Schema {
+        /// The kind of file.
+        #[arg(value_name = "KIND", ignore_case = true)]
+        kind: SchemaKind,
+    },
+    /// Apply a packet limits file or a requests file to the whole fleet.
     #[command(
         after_help = "Examples:\n  weir apply limits.toml --dry-run             show the changes only\n  \
                       weir apply limits.toml                       apply them\n  \
@@ -123,14 +136,16 @@ pub(crate) enum Command {
     /// Keep a change that was applied with --confirm-within.
     #[command(after_help = "Example: weir apply limits.toml --confirm-within 60s && weir confirm")]
     Confirm(Confirm),
-    /// Restore an earlier version under a new number.
+    /// Restore an earlier revision of the packet limits or of the requests file, under a new number.
     #[command(
-        after_help = "Examples:\n  weir rollback       the previous version\n  \
-                      weir rollback 4     version 4; `weir history` lists them\n\n\
-                      This also cancels a change that was not confirmed yet."
+        after_help = "Examples:\n  weir rollback                       the previous packet limits\n  \
+                      weir rollback --document requests   the previous requests file\n  \
+                      weir rollback 4                     revision 4; `weir history` lists them\n\n\
+                      This also cancels a change that was not confirmed yet. If the requests file was changed last and \
+                      --document is missing, it asks in a terminal, and elsewhere rolls back the packet limits."
     )]
     Rollback(Rollback),
-    /// List the stored versions of the limits, latest first.
+    /// List the stored revisions of the packet limits or of the requests file, latest first.
     #[command(after_help = "Example: weir history --json | jq '.versions[0].version'")]
     History(DocumentChoice),
     /// Drop the packets and refuse the requests of addresses on all hosts, for a limited time.
@@ -193,7 +208,7 @@ pub(crate) enum Command {
                       weir unlock reboot edge-3          for a host that does not come back\n  \
                       weir unlock reboot --after-boot    in a unit of every host")]
     Unlock(UnlockArguments),
-    /// Show the state of the fleet, or of a gate alone. If that does not work, name cause and remedy, and exit with 1.
+    /// Show the state of the fleet, or of a standalone gate. If that does not work, name cause and remedy, and exit with 1.
     #[command(after_help = "Example: weir --address http://edge-1:7946 status")]
     Status,
     /// List every limit and action, summed over the fleet.
@@ -231,10 +246,10 @@ pub(crate) enum Command {
                       are estimates from sampled packets. Management traffic passes before limits \
                       apply.")]
     Explain(Explain),
-    /// Create a development authority, and certificates for nodes, gates and operators.
+    /// Create a development CA, and certificates for nodes, gates and operators.
     #[command(subcommand, after_help = "Example: weir cert ca --out weir-ca")]
     Cert(Cert),
-    /// Show the traffic that a limits file would have limited, from the hosts' recorded demand.
+    /// Show the traffic that a file would have limited, from the hosts' recorded demand or from an access log.
     #[command(after_help = "Examples:\n  weir replay limits.toml\n  \
                       weir replay old.toml --save monday.json && weir replay new.toml --demand monday.json\n  \
                       weir replay edge.toml --log access.log\n\n\
@@ -243,7 +258,7 @@ pub(crate) enum Command {
                       fleet is replayed as one bucket. For keyed limits, the heaviest sources of the \
                       answering node are used. Numbers in brackets are from limits in shadow mode.")]
     Replay(Replay),
-    /// Enforce a limits file on this host alone, without ZooKeeper, until interrupted.
+    /// Enforce a packet limits file on this host alone, without ZooKeeper, until interrupted.
     #[command(after_help = "Examples:\n  sudo weir run limits.toml\n  \
                       sudo weir run --iface eth0 --iface eth1 limits.toml\n  \
                       weir run --dry-run limits.toml\n\n\
@@ -252,15 +267,19 @@ pub(crate) enum Command {
                       With `version = 2`, a changed file is in force within a second. If it has errors, the \
                       old one stays.")]
     Run(Run),
-    /// Serve the routes and actions of a requests file on this host, without root and ZooKeeper, until interrupted.
-    #[command(after_help = "Examples:\n  weir gate edge.toml\n  \
+    /// Limit the requests to a server, or serve a requests file, without root and ZooKeeper, until interrupted.
+    #[command(
+        after_help = "Examples:\n  weir gate --to http://127.0.0.1:9000 --rate \"2 requests/min\"\n  \
+                      weir gate --to 9000 --rate 10r/s --print > edge.toml\n  \
+                      weir gate edge.toml\n  \
                       weir gate edge.toml --listen [::]:8080\n  \
                       WEIR_PEERS=gate-1:7947,gate-2:7947 weir gate edge.toml   share limits with other gates\n\n\
                       It prints the address of its console, which shows the traffic.\n\n\
         If the file has an [[action]] at the start, applications can call 127.0.0.1:9603 with a Redis \
                       client, and 127.0.0.1:9602 over HTTP. A [[flag]] opens the second port too. \
-                      [api] in a host file sets other addresses.\n\n\
-                      A changed file is in force within a second. If it has errors, the old one stays.")]
+                      [api] in a gate file sets other addresses.\n\n\
+                      A changed file is in force within a second. If it has errors, the old one stays."
+    )]
     Gate(Gate),
     /// Print a shell script that completes commands and options.
     #[command(after_help = "Example: weir completions bash > /etc/bash_completion.d/weir")]
@@ -272,21 +291,21 @@ pub(crate) enum Command {
 
 #[derive(Args, Debug)]
 pub(crate) struct File {
-    /// The limits file or requests file; - for standard input.
+    /// The packet limits file or requests file; - for standard input.
     #[arg(value_name = "FILE")]
     pub(crate) file: Source,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct Apply {
-    /// The limits file or requests file; - for standard input.
+    /// The packet limits file or requests file; - for standard input.
     #[arg(value_name = "FILE")]
     pub(crate) file: Source,
     /// Show the changes without making them.
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Refuse unless this version is active; 0 means that there is no policy yet.
-    #[arg(long, value_name = "VERSION")]
+    /// Refuse unless this revision is active; 0 means that there is no policy yet.
+    #[arg(long, value_name = "REVISION")]
     pub(crate) expected_version: Option<u64>,
     /// Roll back unless `weir confirm` follows within this time, 1 s to 1 day.
     #[arg(long, value_parser = confirmation, value_name = "DURATION", conflicts_with = "dry_run")]
@@ -296,30 +315,45 @@ pub(crate) struct Apply {
 }
 
 /// One of a fleet's two policy documents.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Document {
+    #[default]
     Packets,
     Requests,
 }
 
+impl Document {
+    /// Returns its name in messages.
+    pub(crate) const fn title(self) -> &'static str {
+        match self {
+            Self::Packets => "the packet limits",
+            Self::Requests => "the requests file",
+        }
+    }
+}
+
+/// A kind of file with a schema.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum SchemaKind {
+    Requests,
+    Packets,
+    Gate,
+    Node,
+}
+
 #[derive(Args, Debug)]
 pub(crate) struct DocumentChoice {
-    /// The limits file (packets) or the requests file. Each has its own versions.
-    #[arg(
-        long,
-        value_name = "DOCUMENT",
-        default_value = "packets",
-        ignore_case = true
-    )]
-    pub(crate) document: Document,
+    /// The packet limits or the requests file. Each has its own revisions [default: packets].
+    #[arg(long, value_name = "DOCUMENT", ignore_case = true)]
+    pub(crate) document: Option<Document>,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct Confirm {
     #[command(flatten)]
     pub(crate) choice: DocumentChoice,
-    /// Confirm only this version. Default: any version that waits for it.
-    #[arg(value_name = "VERSION", value_parser = clap::value_parser!(u64).range(1..))]
+    /// Confirm only this revision. Default: any revision that waits for it.
+    #[arg(value_name = "REVISION", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) version: Option<u64>,
 }
 
@@ -455,8 +489,8 @@ pub(crate) struct UnlockArguments {
 pub(crate) struct Rollback {
     #[command(flatten)]
     pub(crate) choice: DocumentChoice,
-    /// The version to restore. Default: the previous one.
-    #[arg(value_name = "VERSION", value_parser = clap::value_parser!(u64).range(1..))]
+    /// The revision to restore. Default: the previous one.
+    #[arg(value_name = "REVISION", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) version: Option<u64>,
 }
 
@@ -494,7 +528,7 @@ pub(crate) struct Top {
 
 #[derive(Args, Debug)]
 pub(crate) struct Replay {
-    /// The limits file or requests file to test; - for standard input.
+    /// The packet limits file or requests file to test; - for standard input.
     #[arg(value_name = "FILE")]
     pub(crate) file: Source,
     /// Use demand from this file instead of asking the fleet.
@@ -517,7 +551,7 @@ pub(crate) struct Run {
     /// Print the hook that each interface would get, and what native XDP would need; attach nothing.
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// The limits file.
+    /// The packet limits file.
     #[arg(value_name = "FILE")]
     pub(crate) file: PathBuf,
     /// The hook of the limiter; auto is native XDP where that works, and tc otherwise [default: auto].
@@ -538,12 +572,21 @@ pub(crate) struct Run {
 #[derive(Args, Debug)]
 pub(crate) struct Gate {
     /// The requests file: routes, actions, services, authentication and limits.
-    #[arg(value_name = "FILE")]
-    pub(crate) file: PathBuf,
+    #[arg(value_name = "FILE", required_unless_present_any = ["to", "rate", "print"], conflicts_with_all = ["to", "rate", "print"])]
+    pub(crate) file: Option<PathBuf>,
+    /// In place of a file: forward all requests to this URL, HOST:PORT or local port. Repeat it for several servers.
+    #[arg(long, value_name = "URL")]
+    pub(crate) to: Vec<String>,
+    /// With --to: the limit for each client address, such as "100 requests/min" or 10r/s [default: no limit].
+    #[arg(long, value_name = "RATE", requires = "to")]
+    pub(crate) rate: Option<String>,
+    /// Print the requests file for which --to and --rate stand, and exit.
+    #[arg(long, requires = "to")]
+    pub(crate) print: bool,
     /// The address for HTTP [default: 127.0.0.1:8080].
     #[arg(long, value_name = "ADDRESS")]
     pub(crate) listen: Option<String>,
-    /// A host file, for HTTPS, the ports for applications, trusted proxies, peers, logs and metrics.
+    /// A gate file, for HTTPS, the ports for applications, trusted proxies, peers, logs and metrics.
     #[arg(long, value_name = "GATE_FILE")]
     pub(crate) config: Option<PathBuf>,
 }
@@ -558,14 +601,17 @@ pub(crate) struct Completions {
 #[derive(Args, Debug)]
 pub(crate) struct Manual {
     /// The output directory.
-    #[arg(value_name = "DIRECTORY")]
-    pub(crate) directory: PathBuf,
+    #[arg(value_name = "DIRECTORY", required_unless_present = "markdown")]
+    pub(crate) directory: Option<PathBuf>,
+    /// Print the reference of commands instead.
+    #[arg(long, conflicts_with = "directory")]
+    markdown: bool,
 }
 
 /// `weir cert`.
 #[derive(Subcommand, Debug)]
 pub(crate) enum Cert {
-    /// Create an authority: ca.pem for all hosts, and ca.key, which must stay secret.
+    /// Create a CA: ca.pem for all hosts, and ca.key, which must stay secret.
     #[command(after_help = "Example: weir cert ca --out weir-ca")]
     Ca(CertCa),
     /// Create a node's certificate: NAME.pem and NAME.key. The host also needs a copy of ca.pem.

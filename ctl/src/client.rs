@@ -1,8 +1,10 @@
 //! The connection to a daemon.
 
 use std::{
+    env,
     error::Error as StdError,
     io,
+    os::unix::net::UnixStream,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -17,6 +19,7 @@ use weir_proto::{
         MAX_REPLY_BYTES,
         v1::{admin_client::AdminClient, requests_client::RequestsClient},
     },
+    gate::{DEFAULT_STATE_DIR, SOCKET_NAME, socket_of_user},
     locks::{socket_beside, v1::locks_client::LocksClient},
 };
 use weir_tls::{Credentials, Expected, Security, TlsError, TlsFiles, explain};
@@ -34,11 +37,14 @@ pub(crate) type Client = AdminClient<Channel>;
 pub(crate) enum ClientError {
     /// The socket does not exist.
     #[error(
-        "no daemon listens at {0}: there is no such socket; start weir-node or `weir gate`, or set --address to \
-         the socket in `[admin] socket`, or to another node. A gate without a node accepts only status, limits, top, \
-         tail, experiment, `customer show` and `explain` of a request (METHOD URL --client ADDRESS) or a call; its keys and overrides need --file, and it applies its requests file when you save that"
+        "no daemon listens at {0}: there is no such socket; start weir-node or `weir gate`, or name a node with --address"
     )]
     NoSocket(Address),
+    /// The same, but a gate runs without a node.
+    #[error(
+        "this gate has no fleet, and the command needs a node; start weir-node, or name a node with --address"
+    )]
+    OnlyGate,
     /// Only the local daemon keeps locks and registrations.
     #[error(
         "only the daemon of this host keeps its locks and registrations: --address has to be its socket, not {0}"
@@ -88,7 +94,7 @@ pub(crate) enum ClientError {
     )]
     TimedOut,
     /// The active policy is not the expected one.
-    #[error("{0}; check the version in force, then apply again")]
+    #[error("{0}; check the revision in force, then apply again")]
     Conflict(String),
     /// The daemon does not know the request.
     #[error(
@@ -151,7 +157,7 @@ pub(crate) async fn channel(
         .timeout(timeout);
     weir_tls::connect(&endpoint, &security, Expected::AnyNode)
         .await
-        .map_err(|error| not_connected(address, &error))
+        .map_err(|error| not_connected(address, &error).or_only_gate(address))
 }
 
 /// Connects to the service of locks of the local daemon, whose socket is beside the one for operators.
@@ -173,14 +179,18 @@ pub(crate) async fn connect_beside(
     let Address::Socket(path) = address else {
         return Err(ClientError::NotLocal(address.clone()));
     };
-    let address = Address::Socket(socket_beside(path));
+    let node = address;
+    let beside = socket_beside(path);
+    // A container may have only the socket that it needs, and name that one.
+    let is_named = !beside.exists() && path.ends_with(socket_beside(Path::new("node.sock")));
+    let address = Address::Socket(if is_named { path.clone() } else { beside });
     let endpoint = Endpoint::from_shared(format!("unix:{address}"))
         .map_err(|error| unreachable(&address, &error))?
         .connect_timeout(CONNECT_TIMEOUT.min(timeout))
         .timeout(timeout);
     weir_tls::connect(&endpoint, &Security::Plain, Expected::AnyNode)
         .await
-        .map_err(|error| not_connected(&address, &error))
+        .map_err(|error| not_connected(&address, &error).or_only_gate(node))
 }
 
 fn not_connected(address: &Address, error: &transport::Error) -> ClientError {
@@ -203,6 +213,16 @@ fn unreachable(address: &Address, error: &(dyn StdError + 'static)) -> ClientErr
     ClientError::Unreachable {
         address: address.clone(),
         reason: explain(error),
+    }
+}
+
+impl ClientError {
+    /// Tells a host where nothing runs from one with a standalone gate.
+    fn or_only_gate(self, node: &Address) -> Self {
+        match self {
+            Self::NoSocket(_) if gate_without_node(node).is_some() => Self::OnlyGate,
+            other => other,
+        }
     }
 }
 
@@ -236,4 +256,23 @@ impl Certificates {
             key: self.key.clone()?,
         })
     }
+}
+
+/// Returns the socket of this user's `weir gate` or of the service, if that runs and the default socket of a node does
+/// not exist.
+pub(crate) fn gate_without_node(address: &Address) -> Option<Address> {
+    let Address::Socket(node) = address else {
+        return None;
+    };
+    let is_default = Address::DEFAULT.parse().as_ref() == Ok(address);
+    if !is_default || node.exists() {
+        return None;
+    }
+    let of_service = Path::new(DEFAULT_STATE_DIR).join(SOCKET_NAME);
+    let mut sockets = socket_of_user(|name| env::var_os(name))
+        .into_iter()
+        .chain([of_service]);
+    sockets
+        .find(|socket| UnixStream::connect(socket).is_ok())
+        .map(Address::Socket)
 }

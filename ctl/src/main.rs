@@ -10,6 +10,7 @@ mod cli;
 mod client;
 mod closed_pipe;
 mod command;
+mod daemons;
 mod log_time;
 mod number;
 mod records_file;
@@ -30,7 +31,7 @@ fn main() -> ExitCode {
 
 fn run() -> ExitCode {
     let cli = cli::parse();
-    match command::run(cli) {
+    match command::run(&cli) {
         Ok(code) => code,
         Err(error) => {
             for line in format!("weir: {error:#}").lines() {

@@ -9,38 +9,43 @@ use std::{
 
 use anyhow::{Context as _, anyhow, ensure};
 use weir_language::{
-    json_lines,
+    FileKind, json_lines,
     requests::{self, Scope},
 };
 use weir_model::requests::{ApiKey, Override, Requests};
 use weir_system::durable;
 
-use crate::source::{MAX_BYTES, Source};
-
-/// Maximum size of a file: the most keys, with the longest names and scopes. A larger one is refused.
-const MAX_FILE_BYTES: u64 = 320_000_000;
+use crate::source::Source;
 
 pub(crate) struct RecordsFile<T> {
     requests: PathBuf,
     records: PathBuf,
+    kind: FileKind,
     content: PhantomData<T>,
 }
 
 impl RecordsFile<ApiKey> {
     pub(crate) fn of_keys(requests: &Path) -> anyhow::Result<Self> {
-        Self::beside(requests, "keys")
+        Self::beside(requests, FileKind::Keys, "keys")
     }
 }
 
 impl RecordsFile<Override> {
     pub(crate) fn of_overrides(requests: &Path) -> anyhow::Result<Self> {
-        Self::beside(requests, "customers")
+        Self::beside(requests, FileKind::Overrides, "customers")
     }
 }
 
 impl<T: json_lines::Record> RecordsFile<T> {
-    fn beside(requests: &Path, extension: &str) -> anyhow::Result<Self> {
+    fn beside(requests: &Path, kind: FileKind, extension: &str) -> anyhow::Result<Self> {
         let records = requests.with_extension(extension);
+        let source = Source::File(requests.to_owned());
+        // Keys can be listed and revoked also beside a file that cannot be read.
+        if requests.is_file()
+            && let Ok(text) = source.read(FileKind::Requests.max_bytes())
+        {
+            source.kind_among(&text, &[FileKind::Requests])?;
+        }
         ensure!(
             requests.is_file() && records != requests,
             "--file needs a requests file, and {} is none",
@@ -49,6 +54,7 @@ impl<T: json_lines::Record> RecordsFile<T> {
         Ok(Self {
             requests: requests.to_owned(),
             records,
+            kind,
             content: PhantomData,
         })
     }
@@ -57,13 +63,13 @@ impl<T: json_lines::Record> RecordsFile<T> {
         if self.records.try_exists().is_ok_and(|exists| !exists) {
             return Ok(Vec::new());
         }
-        let text = Source::File(self.records.clone()).read(MAX_FILE_BYTES)?;
+        let text = Source::File(self.records.clone()).read(self.kind.max_bytes())?;
         json_lines::parse(&text).with_context(|| self.records.display().to_string())
     }
 
     pub(crate) fn requests(&self) -> anyhow::Result<Requests> {
         let source = Source::File(self.requests.clone());
-        requests::parse(&source.read(MAX_BYTES)?, Scope::Fleet)
+        requests::parse(&source.read(FileKind::Requests.max_bytes())?, Scope::Fleet)
             .map_err(|_| anyhow!("{source} has errors; `weir check` lists them"))
     }
 

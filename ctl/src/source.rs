@@ -9,11 +9,10 @@ use std::{
 };
 
 use thiserror::Error;
+use weir_language::FileKind;
 
 /// Maximum size of a fleet's limits file: the content of a znode, less room for headers.
 pub(crate) const MAX_FLEET_BYTES: u64 = 1_000_000;
-/// Maximum size of any limits file: 65,536 limits need 12 MB.
-pub(crate) const MAX_BYTES: u64 = 64_000_000;
 
 /// The origin of a text.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,21 +33,25 @@ pub(crate) enum SourceError {
         name: String,
         error: weir_language::NoText,
     },
-    #[error("{name}: larger than {most} bytes{}", reason(.most))]
-    TooLarge { name: String, most: u64 },
+    #[error("{name}: larger than {most} bytes{}", reason(*.most, *.kind))]
+    TooLarge {
+        name: String,
+        most: u64,
+        kind: Option<FileKind>,
+    },
 }
 
-const fn reason(most: &u64) -> &'static str {
-    if *most == MAX_FLEET_BYTES {
-        ", more than ZooKeeper can hold"
-    } else {
-        ""
+fn reason(most: u64, kind: Option<FileKind>) -> String {
+    match kind {
+        Some(kind) => format!(", the maximum for {}", kind.title()),
+        None if most == MAX_FLEET_BYTES => ", more than ZooKeeper can hold".to_owned(),
+        None => String::new(),
     }
 }
 
 impl Source {
     /// Returns a reader of its bytes.
-    pub(crate) fn open(&self) -> io::Result<Box<dyn io::Read>> {
+    fn open(&self) -> io::Result<Box<dyn io::Read>> {
         Ok(match self {
             Self::File(path) => Box::new(fs::File::open(path)?),
             Self::StandardInput => Box::new(io::stdin().lock()),
@@ -57,22 +60,93 @@ impl Source {
 
     /// Reads the whole text. Fails if it is larger than `most` bytes.
     pub(crate) fn read(&self, most: u64) -> Result<String, SourceError> {
+        self.decode(self.read_bytes(most)?)
+    }
+
+    /// Returns the text in its bytes.
+    pub(crate) fn decode(&self, bytes: Vec<u8>) -> Result<String, SourceError> {
         let name = self.to_string();
-        weir_language::decoded(self.read_bytes(most)?)
-            .map_err(|error| SourceError::NoText { name, error })
+        weir_language::decoded(bytes).map_err(|error| SourceError::NoText { name, error })
     }
 
     /// Reads all bytes. Fails if there are more than `most`.
     pub(crate) fn read_bytes(&self, most: u64) -> Result<Vec<u8>, SourceError> {
-        let name = self.to_string();
+        let reader = self.open().map_err(|error| self.unreadable(error))?;
+        self.read_rest(reader, most, None)
+    }
+
+    /// Reads a file of any kind, up to the largest size of the kind that its start shows.
+    pub(crate) fn read_any(&self) -> Result<(Option<FileKind>, Vec<u8>), SourceError> {
+        let (kind, reader) = self
+            .open_with_kind()
+            .map_err(|error| self.unreadable(error))?;
+        let most = kind.unwrap_or(FileKind::Packets).max_bytes();
+        Ok((kind, self.read_rest(reader, most, kind)?))
+    }
+
+    /// Returns the kind that its start shows, and a reader of all its bytes.
+    fn open_with_kind(&self) -> io::Result<(Option<FileKind>, Box<dyn io::Read>)> {
+        let mut reader = self.open()?;
+        let mut start = Vec::new();
+        reader
+            .by_ref()
+            .take(FileKind::START_BYTES as u64)
+            .read_to_end(&mut start)?;
+        Ok((
+            FileKind::of_start(&start),
+            Box::new(io::Cursor::new(start).chain(reader)),
+        ))
+    }
+
+    /// Opens a log, such as "an access log". Fails for a file of settings, whose every line would be skipped.
+    pub(crate) fn open_log(&self, title: &str) -> io::Result<Box<dyn io::Read>> {
+        match self.open_with_kind()? {
+            // The lines of a log may have customers and addresses too.
+            (None | Some(FileKind::Keys | FileKind::Overrides | FileKind::PrefixList), reader) => {
+                Ok(reader)
+            }
+            (Some(kind), _) => Err(io::Error::other(kind.in_place_of(title).to_string())),
+        }
+    }
+
+    /// Returns the kind of its text, which is the first of `expected` unless the text shows one. Fails for any other kind.
+    pub(crate) fn kind_among(&self, text: &str, expected: &[FileKind]) -> anyhow::Result<FileKind> {
+        if let Some(mismatch) = FileKind::mismatch(text, expected) {
+            anyhow::bail!("{self}: {mismatch}");
+        }
+        Ok(FileKind::of(text)
+            .filter(|kind| expected.contains(kind))
+            .unwrap_or(expected[0]))
+    }
+
+    fn read_rest(
+        &self,
+        reader: impl io::Read,
+        most: u64,
+        kind: Option<FileKind>,
+    ) -> Result<Vec<u8>, SourceError> {
+        let is_long = matches!(self, Self::File(path) if path.metadata().is_ok_and(|found| found.len() > most));
         let mut bytes = Vec::new();
-        let read = self
-            .open()
-            .and_then(|reader| reader.take(most + 1).read_to_end(&mut bytes));
-        match read {
-            Ok(bytes) if bytes as u64 > most => Err(SourceError::TooLarge { name, most }),
-            Ok(_) => Ok(bytes),
-            Err(error) => Err(SourceError::Unreadable { name, error }),
+        if is_long
+            || reader
+                .take(most + 1)
+                .read_to_end(&mut bytes)
+                .map_err(|error| self.unreadable(error))? as u64
+                > most
+        {
+            return Err(SourceError::TooLarge {
+                name: self.to_string(),
+                most,
+                kind,
+            });
+        }
+        Ok(bytes)
+    }
+
+    fn unreadable(&self, error: io::Error) -> SourceError {
+        SourceError::Unreadable {
+            name: self.to_string(),
+            error,
         }
     }
 }

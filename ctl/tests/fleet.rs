@@ -288,7 +288,7 @@ fn apply_sends_the_document() {
     assert_eq!((request.dry_run, request.expected_version), (false, None));
 
     let dry = ["apply", &file, "--dry-run", "--expected-version", "4"];
-    assert!(table_of(&daemon, &dry, 0).ends_with("dry run: version 4 stays in force\n"));
+    assert!(table_of(&daemon, &dry, 0).ends_with("dry run: revision 4 stays in force\n"));
     let request = daemon.applied().expect("a request");
     assert_eq!((request.dry_run, request.expected_version), (true, Some(4)));
 
@@ -334,8 +334,8 @@ fn refusals_have_advice() {
             format!("{file}:4:8: error: too fast\n{file}:7:1: error: too slow\n{file}: refused by the fleet; nothing was applied\n"),
         ),
         (
-            Status::new(Code::Aborted, "version 5 is in force, expected 4"),
-            "weir: version 5 is in force, expected 4; check the version in force, then apply again\n".to_owned(),
+            Status::new(Code::Aborted, "revision 5 is in force, expected 4"),
+            "weir: revision 5 is in force, expected 4; check the revision in force, then apply again\n".to_owned(),
         ),
         (
             Status::new(Code::Unavailable, "the fleet has no leader"),

@@ -26,3 +26,25 @@ fn help_has_groups_and_fits_the_terminal() {
         }
     }
 }
+
+#[test]
+fn the_reference_of_commands_is_current() {
+    let generated =
+        Ran::of(Command::new(env!("CARGO_BIN_EXE_weir")).args(["manual", "--markdown"])).text();
+    assert!(
+        generated == include_str!("../../docs/reference/commands.md"),
+        "run `weir manual --markdown > docs/reference/commands.md`"
+    );
+}
+
+#[test]
+fn commands_of_other_products_get_their_counterparts() {
+    for (typed, advice) in [
+        ("version", "`weir --version`"),
+        ("reload", "follow their files"),
+    ] {
+        let ran = Ran::of(Command::new(env!("CARGO_BIN_EXE_weir")).arg(typed));
+        ran.expect(2, &[advice]);
+        assert!(!ran.printed().contains("similar"));
+    }
+}

@@ -5,6 +5,7 @@
 mod bans;
 mod cert;
 mod check;
+mod file_kinds;
 mod fleet;
 mod help;
 mod lock;

@@ -62,7 +62,7 @@ impl Tmux {
 
     /// Runs a tmux command and returns its output; `None` if it fails, for example after the end of
     /// the session.
-    fn run(&self, arguments: &[&str]) -> Option<String> {
+    pub(crate) fn run(&self, arguments: &[&str]) -> Option<String> {
         let output = Command::new("tmux")
             .args(["-u", "-L", &self.server])
             .args(arguments)

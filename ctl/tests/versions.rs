@@ -29,7 +29,7 @@ fn a_change_on_trial_shows_its_remaining_time() {
     let arguments = ["apply", &file, "--confirm-within", "60s"];
     let (page, _) = said(&daemon, &arguments, 0);
     assert!(
-        page.ends_with("version 4 is in force for 60 s: `weir confirm` keeps it\n"),
+        page.ends_with("revision 4 is in force for 60 s: `weir confirm` keeps it\n"),
         "{page}"
     );
     let request = daemon.applied().expect("a request");
@@ -48,7 +48,7 @@ fn diff_changes_nothing() {
     let (page, _) = said(&daemon, &["diff", &file], 0);
     assert!(page.starts_with("+ flood\n~ dns\n"), "{page}");
     assert!(
-        page.ends_with("dry run: version 4 stays in force\n"),
+        page.ends_with("dry run: revision 4 stays in force\n"),
         "{page}"
     );
     assert!(daemon.applied().expect("a request").dry_run);
@@ -62,7 +62,7 @@ fn diff_changes_nothing() {
 fn a_change_is_confirmed() {
     let daemon = Daemon::start();
     let (page, _) = said(&daemon, &["confirm"], 0);
-    assert_eq!(page, "version 5 stays in force\n");
+    assert_eq!(page, "revision 5 stays in force\n");
     let asked =
         |daemon: &Daemon| daemon.look(|replies| replies.confirmed.clone().expect("a request"));
     assert_eq!(asked(&daemon).version, None);
@@ -85,17 +85,17 @@ fn a_change_is_confirmed() {
 fn an_earlier_version_is_restored() {
     let daemon = Daemon::start();
     let (page, _) = said(&daemon, &["rollback"], 0);
-    assert!(page.ends_with("version 4 is in force\n"), "{page}");
+    assert!(page.ends_with("revision 4 is in force\n"), "{page}");
     let asked =
         |daemon: &Daemon| daemon.look(|replies| replies.rolled_back.clone().expect("a request"));
     assert_eq!(asked(&daemon).version, None);
     assert_eq!(json_of(&daemon, &["rollback", "3"], 0)["version"], 4);
     assert_eq!(asked(&daemon).version, Some(3));
-    let refusal = Status::new(Code::NotFound, "there is no policy version 9");
+    let refusal = Status::new(Code::NotFound, "there is no policy revision 9");
     daemon.reply(|replies| replies.refusal = Some(refusal));
     let (_, complaint) = said(&daemon, &["rollback", "9"], 1);
     assert!(
-        complaint.contains("there is no policy version 9"),
+        complaint.contains("there is no policy revision 9"),
         "{complaint}"
     );
     said(&daemon, &["rollback", "latest"], 2);
@@ -141,7 +141,7 @@ fn the_history_is_latest_first() {
     let rows: Vec<&str> = page.lines().collect();
     assert!(rows[1].contains(" ada  "), "{page}");
     assert!(rows[2].contains("root@edge-1 (unproved)"), "{page}");
-    assert!(rows[2].ends_with("version 2 again"), "{page}");
+    assert!(rows[2].ends_with("revision 2 again"), "{page}");
     assert!(rows[3].contains("nobody: it was not confirmed"), "{page}");
     assert!(
         rows[3].ends_with("in force, no limits again, confirmed by grace"),
@@ -195,7 +195,7 @@ fn status_shows_a_change_on_trial() {
     });
     let (page, _) = said(&daemon, &["status"], 0);
     assert!(
-        page.contains("version 5 will be rolled back in 42 s unless `weir confirm` keeps it"),
+        page.contains("revision 5 will be rolled back in 42 s unless `weir confirm` keeps it"),
         "{page}"
     );
     let status = json_of(&daemon, &["status"], 0);

@@ -108,7 +108,7 @@ pub(crate) fn open(log: Option<&Source>) -> Result<Entries<impl BufRead + use<>>
     let log = log.unwrap_or(&default);
     let advice = "name the file of the gate's `[log] access` with --log";
     let reader = log
-        .open()
+        .open_log("an access log")
         .map_err(|error| format!("{log}: {error}; {advice}"))?;
     Ok(Entries {
         name: log.to_string(),

@@ -1,10 +1,14 @@
 //! The first page of help, which groups the commands by task.
 
-use clap::{Command, CommandFactory as _, FromArgMatches as _, Parser as _};
+use clap::{
+    Command, CommandFactory as _, FromArgMatches as _, Parser as _,
+    error::{ContextKind, ContextValue},
+};
 
 use super::Cli;
 
-const GROUPS: [(&str, &[&str]); 7] = [
+/// The titles of the groups, with their commands.
+pub(crate) const GROUPS: [(&str, &[&str]); 7] = [
     ("Start on one host", &["gate", "run"]),
     (
         "See the traffic",
@@ -37,7 +41,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
         "Coordinate services",
         &["lock", "locks", "unlock", "register"],
     ),
-    ("Get help", &["help", "completions"]),
+    ("Get help", &["help", "completions", "schema"]),
 ];
 /// The length of the longest name. All groups have their descriptions in the same column.
 const NAME_WIDTH: usize = "completions".len();
@@ -46,8 +50,31 @@ const NAME_WIDTH: usize = "completions".len();
 pub(crate) fn parse() -> Cli {
     // The groups take milliseconds to lay out, which only a request for help should cost.
     Cli::try_parse()
-        .or_else(|_| Cli::from_arg_matches(&grouped().get_matches()))
-        .unwrap_or_else(|error| error.exit())
+        .or_else(|_| Cli::from_arg_matches(&grouped().try_get_matches()?))
+        .unwrap_or_else(|error| with_advice(error).exit())
+}
+
+/// Replaces the similar name that clap suggests for a command of other products.
+fn with_advice(mut error: clap::Error) -> clap::Error {
+    let typed = error
+        .get(ContextKind::InvalidSubcommand)
+        .map(ToString::to_string);
+    let advice = match typed.as_deref() {
+        Some("version") => "`weir --version` prints the release",
+        Some("reload" | "restart") => {
+            "`weir gate` and `weir run` follow their files, and `weir apply FILE` changes a fleet; after a change of the gate \
+             file, run `systemctl reload weir-gate`"
+        }
+        Some("init") => "`weir gate --to URL --rate RATE --print` prints a first file",
+        Some("validate") => "`weir check FILE` checks a file",
+        _ => return error,
+    };
+    error.remove(ContextKind::SuggestedSubcommand);
+    error.insert(
+        ContextKind::Suggested,
+        ContextValue::StyledStrs(vec![advice.into()]),
+    );
+    error
 }
 
 /// Returns the command with its groups. clap has one list of commands, so each group is laid out as a command.

@@ -4,8 +4,7 @@ use std::{collections::BTreeSet, process::ExitCode};
 
 use tonic::Code;
 use weir_language::{
-    Draft, Scope, Severity,
-    experiment::is_experiment_file,
+    Draft, FileKind, Scope, Severity,
     requests::{self, is_requests_file},
 };
 use weir_model::{
@@ -75,11 +74,7 @@ fn hand_over(cli: &Cli, file: &Source, request: v1::ApplyRequest) -> anyhow::Res
             return Ok(ExitCode::from(WRONG_USAGE));
         }
     };
-    anyhow::ensure!(
-        !is_experiment_file(&document),
-        "{file} is an experiment file: `weir experiment start` starts it"
-    );
-    if is_requests_file(&document) {
+    if policy_kind(file, &document)? == FileKind::Requests {
         return hand_over_requests(
             cli,
             file,
@@ -124,6 +119,17 @@ fn hand_over(cli: &Cli, file: &Source, request: v1::ApplyRequest) -> anyhow::Res
         ..Applied::of(reply, dry_run)
     };
     print(cli, Document::Packets, &applied)
+}
+
+/// Returns the kind of a file that is to replace one of a fleet's two.
+pub(super) fn policy_kind(file: &Source, text: &str) -> anyhow::Result<FileKind> {
+    let kind = file.kind_among(text, &[FileKind::Packets, FileKind::Requests])?;
+    // A wrong unit in a packet limit must not remove all routes of a fleet.
+    anyhow::ensure!(
+        kind == FileKind::Packets || is_requests_file(text),
+        "{file}: this is a requests file without a [[route]] or an [[action]], so every request would get 404; add one, or count packets"
+    );
+    Ok(kind)
 }
 
 /// Checks a requests file locally, and sends it as it is.
@@ -219,10 +225,10 @@ fn summary(document: Document, applied: &Applied, has_colour: bool) -> String {
     let version = applied.version;
     text += &match (applied.dry_run, version, applied.confirm_within_ms) {
         (true, 0, _) => format!("{changes}; dry run: no policy is in force\n"),
-        (true, _, _) => format!("{changes}; dry run: version {version} stays in force\n"),
-        (false, _, None) => format!("{changes}; version {version} is in force\n"),
+        (true, _, _) => format!("{changes}; dry run: revision {version} stays in force\n"),
+        (false, _, None) => format!("{changes}; revision {version} is in force\n"),
         (false, _, Some(within)) => format!(
-            "{changes}; version {version} is in force for {}: `{confirm}` keeps it\n",
+            "{changes}; revision {version} is in force for {}: `{confirm}` keeps it\n",
             span(within)
         ),
     };

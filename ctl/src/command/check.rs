@@ -1,13 +1,11 @@
 //! `weir check`.
 
+mod other_kinds;
+
 use std::{fmt::Write as _, process::ExitCode};
 
 use serde::Serialize;
-use weir_language::{
-    Draft, Outcome, Problem, Severity,
-    experiment::{self, is_experiment_file},
-    requests::{self, is_requests_file},
-};
+use weir_language::{Draft, FileKind, Outcome, Problem, Severity, experiment, requests};
 use weir_model::{
     Amount, Cost, Limit, Policy,
     policy::{Fragments, Mode, OnExpiry, Promise, Unparsed},
@@ -17,20 +15,10 @@ use weir_proto::admin::v1;
 use super::{WRONG_USAGE, experiment::shown::described, print_json};
 use crate::{
     FAILED, number,
-    source::{MAX_BYTES, MAX_FLEET_BYTES, Source},
+    source::{MAX_FLEET_BYTES, Source, SourceError},
     table::{Align, Cell, Table, Tone, output_has_colour},
     view::{Key, Summary},
 };
-
-/// Tables that only the host file of a gate has.
-const HOST_TABLES: [&str; 6] = [
-    "[api]",
-    "[http]",
-    "[https]",
-    "[client]",
-    "[peers]",
-    "[ratelimit]",
-];
 
 /// Prints the problems of a file, or the limits of a valid one.
 pub(super) fn run(
@@ -38,29 +26,65 @@ pub(super) fn run(
     requests: Option<&Source>,
     json: bool,
 ) -> anyhow::Result<ExitCode> {
-    let text = match file.read(MAX_BYTES) {
-        Ok(text) => text,
+    let (kind, text) = match read(file) {
+        Ok(read) => read,
         Err(error) => {
             eprintln!("weir: {error}");
             return Ok(ExitCode::from(WRONG_USAGE));
         }
     };
-    if is_experiment_file(&text) {
-        return run_for_experiment(file, &text, requests, json);
-    }
-    if requests.is_some() {
-        eprintln!("weir: --requests is for experiment files, and {file} is not one");
+    if requests.is_some() && kind != FileKind::Experiment {
+        eprintln!(
+            "weir: --requests is for experiment files, and {file} is {}",
+            kind.title()
+        );
         return Ok(ExitCode::from(WRONG_USAGE));
     }
-    if is_requests_file(&text) {
-        return run_for_requests(file, &text, json);
+    match kind {
+        FileKind::Packets => run_for_packets(file, &text, json),
+        FileKind::Requests => run_for_requests(file, &text, json),
+        FileKind::Experiment => run_for_experiment(file, &text, requests, json),
+        _ => run_for_other(file, kind, text, json),
     }
+}
+
+/// Returns the kind of a file, and its text. A file without any sign of its kind counts as packet limits.
+fn read(file: &Source) -> Result<(FileKind, String), SourceError> {
+    let (kind, bytes) = file.read_any()?;
+    let text = match kind {
+        Some(FileKind::PrefixList) => weir_language::list_text(bytes),
+        _ => file.decode(bytes)?,
+    };
+    Ok((
+        kind.or_else(|| FileKind::of(&text))
+            .unwrap_or(FileKind::Packets),
+        text,
+    ))
+}
+
+/// Checks a file that is no part of a policy.
+fn run_for_other(
+    file: &Source,
+    kind: FileKind,
+    text: String,
+    json: bool,
+) -> anyhow::Result<ExitCode> {
+    let outcome = other_kinds::check(file, kind, text)?;
+    let report = || {
+        let problems = Vec::from_iter(outcome.problems.iter().map(ProblemReport::of));
+        serde_json::json!({ "file": file.to_string(), "document": kind.name(), "ok": outcome.value.is_some(), "problems": problems })
+    };
+    print(file, &outcome, json.then(report), String::clone)
+}
+
+/// Checks a packet limits file.
+fn run_for_packets(file: &Source, text: &str, json: bool) -> anyhow::Result<ExitCode> {
     let Draft {
         outcome,
         document,
         is_for_fleet,
         ..
-    } = Draft::of(&text);
+    } = Draft::of(text);
     let mut outcome = outcome.with_lists(Severity::Warning, read_list);
     if outcome.value.is_some() && document.len() as u64 > MAX_FLEET_BYTES {
         outcome.problems.push(too_large(document.len(), "weir run"));
@@ -68,10 +92,7 @@ pub(super) fn run(
     if let Some(policy) = outcome.value.as_ref().filter(|_| is_for_fleet) {
         outcome
             .problems
-            .extend(weir_language::expiry_notes(&text, policy));
-    }
-    if let Some(problem) = host_file(&text).filter(|_| outcome.value.is_none()) {
-        outcome.problems = vec![problem];
+            .extend(weir_language::expiry_notes(text, policy));
     }
     let report = || Report::of(file, &outcome);
     print(file, &outcome, json.then(report), |policy| {
@@ -129,7 +150,8 @@ fn run_for_experiment(
 }
 
 fn valid_requests(file: &Source) -> anyhow::Result<String> {
-    let text = file.read(MAX_BYTES)?;
+    let text = file.read(FileKind::Requests.max_bytes())?;
+    file.kind_among(&text, &[FileKind::Requests])?;
     anyhow::ensure!(
         requests::parse(&text, requests::Scope::Fleet).is_ok(),
         "{file} is not a valid requests file; `weir check {file}` shows why"
@@ -151,7 +173,7 @@ fn print<T>(
             println!("{file}:{problem}");
         }
         match &outcome.value {
-            Some(content) => print!("{}", summary(content)),
+            Some(content) => println!("{}{file}: ok", summary(content)),
             None => println!("{}", verdict(file, &outcome.problems)),
         }
     }
@@ -169,23 +191,6 @@ pub(super) fn read_list(path: &str) -> Result<Vec<u8>, String> {
     }
     let bytes = Source::File(path.into()).read_bytes(weir_language::MAX_LIST_BYTES);
     bytes.map_err(|error| error.to_string())
-}
-
-/// Returns the problem of a gate's host file, which another program checks.
-fn host_file(text: &str) -> Option<Problem> {
-    let is_own = |line: &str| {
-        HOST_TABLES
-            .iter()
-            .any(|name| line.trim_start().starts_with(name))
-    };
-    let (line, _) = (1..).zip(text.lines()).find(|(_, line)| is_own(line))?;
-    Some(Problem {
-        line,
-        column: 1,
-        severity: Severity::Error,
-        message: "this is the host file of a gate".to_owned(),
-        suggestion: Some("check it with `weir-gate --check --config FILE`".to_owned()),
-    })
 }
 
 /// Returns the problem of a file that only a single host accepts.

@@ -4,10 +4,12 @@ use std::process::ExitCode;
 
 use weir_proto::admin::v1;
 
-use super::{ask, ask_requests, print_json};
+use super::{ask, ask_requests, history, print_json};
 use crate::{
     author::author,
     cli::{Cli, Confirm, Document},
+    client::ClientError,
+    number::span,
     view::Confirmed,
 };
 
@@ -17,14 +19,44 @@ pub(super) fn run(cli: &Cli, arguments: &Confirm) -> anyhow::Result<ExitCode> {
         version: arguments.version,
         author: author(),
     };
-    let v1::ConfirmReply { version } = match arguments.choice.document {
+    let document = arguments.choice.document.unwrap_or_default();
+    let reply = match document {
         Document::Packets => ask(cli, async |mut client| client.confirm(request).await),
         Document::Requests => ask_requests(cli, async |mut client| client.confirm(request).await),
-    }?;
+    };
+    let v1::ConfirmReply { version } =
+        reply.map_err(|error| with_other_trial(cli, document, error))?;
     if cli.json {
         print_json(&Confirmed { version })?;
     } else {
-        println!("version {version} stays in force");
+        println!("revision {version} stays in force");
+    }
+    if let Some(trial) = other_trial(cli, document) {
+        eprintln!("weir: that was {}; {trial}", document.title());
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn with_other_trial(cli: &Cli, document: Document, error: anyhow::Error) -> anyhow::Error {
+    if let Some(ClientError::Other(refusal)) = error.downcast_ref()
+        && let Some(trial) = other_trial(cli, document)
+    {
+        return anyhow::anyhow!("for {}, {refusal}; {trial}", document.title());
+    }
+    error
+}
+
+/// Describes the change that waits in the other document, if there is one.
+fn other_trial(cli: &Cli, document: Document) -> Option<String> {
+    let (other, option) = match document {
+        Document::Packets => (Document::Requests, "requests"),
+        Document::Requests => (Document::Packets, "packets"),
+    };
+    let latest = history::latest(cli, other)?;
+    Some(format!(
+        "revision {} of {} will be rolled back in {} unless `weir confirm --document {option}` keeps it",
+        latest.version,
+        other.title(),
+        span(latest.confirm_within_ms?)
+    ))
 }

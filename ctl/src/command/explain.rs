@@ -244,7 +244,7 @@ fn verdict(explained: &Explained) -> Vec<String> {
         one_in => format!("about 1 packet in {one_in} is sampled"),
     };
     let second = format!(
-        "policy version {}, term {}; {sampled}; drops are kept for {}",
+        "policy revision {}, term {}; {sampled}; drops are kept for {}",
         explained.policy_version,
         explained.term,
         span(explained.drops_since_ms)

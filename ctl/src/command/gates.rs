@@ -14,12 +14,12 @@ use weir_traffic::{
 };
 
 use super::{
-    questions::{connect, gate_without_node, object_on},
+    questions::{connect, object_on},
     with_runtime,
 };
 use crate::{
     cli::Cli,
-    client::ClientError,
+    client::{ClientError, gate_without_node},
     number::short,
     table::{Align, Cell, Table, Tone, output_has_colour, printable},
     view::RouteRow,
@@ -167,7 +167,7 @@ impl Gates {
     pub(super) fn print_gates(&self) {
         let columns = [
             ("GATE", Align::Left),
-            ("REQUESTS VERSION", Align::Right),
+            ("REVISION", Align::Right),
             ("PARTITIONS", Align::Right),
             ("BACKUPS", Align::Right),
             ("FORWARDED/S", Align::Right),

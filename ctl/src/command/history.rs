@@ -12,22 +12,41 @@ use crate::{
     view::{Author, History, Version},
 };
 
-/// Lists the stored versions.
+/// Lists the stored revisions.
 pub(super) fn run(cli: &Cli, choice: &DocumentChoice) -> anyhow::Result<ExitCode> {
-    let request = v1::HistoryRequest {};
-    let reply = match choice.document {
-        Document::Packets => ask(cli, async |mut client| client.history(request).await),
-        Document::Requests => ask_requests(cli, async |mut client| client.history(request).await),
-    }?;
-    let history = History::from(reply);
+    let document = choice.document.unwrap_or_default();
+    let history = of(cli, document)?;
     if cli.json {
         print_json(&history)?;
     } else if history.versions.is_empty() {
-        println!("{}", without_versions(cli, choice.document));
+        println!("{}", without_versions(cli, document));
     } else {
         print!("{}", table(&history.versions, output_has_colour()));
+        if choice.document.is_none()
+            && let Some(other) = latest(cli, Document::Requests)
+        {
+            println!(
+                "\nThese are the packet limits. The requests file got revision {} {}; `weir history --document requests` lists it.",
+                other.version,
+                ago(other.stored_at_ms)
+            );
+        }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn of(cli: &Cli, document: Document) -> anyhow::Result<History> {
+    let request = v1::HistoryRequest {};
+    let reply = match document {
+        Document::Packets => ask(cli, async |mut client| client.history(request).await),
+        Document::Requests => ask_requests(cli, async |mut client| client.history(request).await),
+    };
+    reply.map(History::from)
+}
+
+/// Returns the latest revision of a document; `None` if it has none, or if the node does not tell.
+pub(super) fn latest(cli: &Cli, document: Document) -> Option<Version> {
+    of(cli, document).ok()?.versions.into_iter().next()
 }
 
 /// Returns the line for an empty history. The other document may have one.
@@ -35,7 +54,7 @@ fn without_versions(cli: &Cli, document: Document) -> &'static str {
     match document {
         Document::Requests => "no requests file yet; apply one with `weir apply FILE`",
         Document::Packets if requests_version(cli).is_some() => {
-            "no limits file yet; `weir history --document requests` lists the versions of the requests file"
+            "no packet limits yet; `weir history --document requests` lists the revisions of the requests file"
         }
         Document::Packets => "no policy yet; apply one with `weir apply FILE`",
     }
@@ -43,7 +62,7 @@ fn without_versions(cli: &Cli, document: Document) -> &'static str {
 
 fn table(versions: &[Version], has_colour: bool) -> Table {
     let columns = [
-        ("VERSION", Align::Right),
+        ("REVISION", Align::Right),
         ("STORED", Align::Right),
         ("BY", Align::Left),
         ("STATE", Align::Left),
@@ -80,7 +99,7 @@ fn marked_name(author: &Author) -> String {
 fn state(version: &Version) -> Cell {
     let mut notes = match version.restores {
         Some(0) => ", no limits again".to_owned(),
-        Some(restored) => format!(", version {restored} again"),
+        Some(restored) => format!(", revision {restored} again"),
         None => String::new(),
     };
     if let Some(by) = &version.confirmed_by {

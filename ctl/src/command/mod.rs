@@ -20,12 +20,16 @@ mod manual;
 mod membership;
 mod nodes;
 mod questions;
+mod quick_start;
+mod reference;
 mod register;
 mod replay;
 mod replay_requests;
 mod reset;
 mod rollback;
 mod run;
+mod schema;
+mod standalone;
 mod status;
 mod tail;
 mod top;
@@ -49,54 +53,60 @@ use crate::{
 const WRONG_USAGE: u8 = 2;
 
 /// Runs the command.
-pub(crate) fn run(cli: Cli) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
+    dispatch(cli).map_err(|error| standalone::with_remedy(cli, error))
+}
+
+fn dispatch(cli: &Cli) -> anyhow::Result<ExitCode> {
     match &cli.command {
-        Command::Check { checked, requests } => {
-            check::run(&checked.file, requests.as_ref(), cli.json)
-        }
+        Command::Check { file, requests } => check::run(file, requests.as_ref(), cli.json),
         Command::Apply(arguments) => match arguments.rollout.partial_share() {
-            Some(share) => reporting(&cli, experiment::roll_out(&cli, arguments, share)),
-            None => apply::run(&cli, arguments),
+            Some(share) => reporting(cli, experiment::roll_out(cli, arguments, share)),
+            None => apply::run(cli, arguments),
         },
-        Command::Experiment(arguments) => reporting(&cli, experiment::run(&cli, arguments)),
-        Command::Diff(arguments) => reading(apply::diff(&cli, &arguments.file)),
-        Command::Confirm(arguments) => reporting(&cli, confirm::run(&cli, arguments)),
-        Command::Rollback(arguments) => reporting(&cli, rollback::run(&cli, arguments)),
-        Command::History(arguments) => reading(history::run(&cli, arguments)),
-        Command::Ban(arguments) => reporting(&cli, ban::add(&cli, arguments)),
-        Command::Unban(arguments) => reporting(&cli, ban::remove(&cli, arguments)),
-        Command::Bans => reporting(&cli, reading(ban::list(&cli))),
-        Command::Key(arguments) => key::run(&cli, arguments),
-        Command::Customer(arguments) => reporting(&cli, customer::run(&cli, arguments)),
-        Command::Usage(arguments) => reporting(&cli, reading(usage::run(&cli, arguments))),
-        Command::Backup(arguments) => reporting(&cli, reading(backup::take(&cli, arguments))),
-        Command::Restore(arguments) => reporting(&cli, backup::restore(&cli, arguments)),
-        Command::Drain(arguments) => membership::drain(&cli, arguments),
-        Command::Remove(arguments) => membership::remove(&cli, arguments),
-        Command::Voters => reading(voters::run(&cli)),
-        Command::Lock(arguments) => lock::run(&cli, arguments),
-        Command::Locks(arguments) => reading(lock::list(&cli, arguments)),
-        Command::Unlock(arguments) => lock::unlock(&cli, arguments),
-        Command::Register(arguments) => register::run(&cli, arguments),
-        Command::Status => status::run(&cli),
+        Command::Experiment(arguments) => reporting(cli, experiment::run(cli, arguments)),
+        Command::Diff(arguments) => reading(apply::diff(cli, &arguments.file)),
+        Command::Confirm(arguments) => reporting(cli, confirm::run(cli, arguments)),
+        Command::Rollback(arguments) => reporting(cli, rollback::run(cli, arguments)),
+        Command::History(arguments) => reading(history::run(cli, arguments)),
+        Command::Ban(arguments) => reporting(cli, ban::add(cli, arguments)),
+        Command::Unban(arguments) => reporting(cli, ban::remove(cli, arguments)),
+        Command::Bans => reporting(cli, reading(ban::list(cli))),
+        Command::Key(arguments) => key::run(cli, arguments),
+        Command::Customer(arguments) => reporting(cli, customer::run(cli, arguments)),
+        Command::Usage(arguments) => reporting(cli, reading(usage::run(cli, arguments))),
+        Command::Backup(arguments) => reporting(cli, reading(backup::take(cli, arguments))),
+        Command::Restore(arguments) => reporting(cli, backup::restore(cli, arguments)),
+        Command::Drain(arguments) => membership::drain(cli, arguments),
+        Command::Remove(arguments) => membership::remove(cli, arguments),
+        Command::Voters => reading(voters::run(cli)),
+        Command::Lock(arguments) => lock::run(cli, arguments),
+        Command::Locks(arguments) => reading(lock::list(cli, arguments)),
+        Command::Unlock(arguments) => lock::unlock(cli, arguments),
+        Command::Register(arguments) => register::run(cli, arguments),
+        Command::Status => status::run(cli),
         Command::Limits(arguments) => match &arguments.command {
             Some(LimitsCommand::Reset {
                 limit,
                 values,
                 file,
-            }) => reset::run(&cli, limit, values.as_deref(), file.as_deref()),
-            None => limits::run(&cli, arguments),
+            }) => reset::run(cli, limit, values.as_deref(), file.as_deref()),
+            None => limits::run(cli, arguments),
         },
-        Command::Tail(arguments) => tail::run(&cli, arguments),
-        Command::Nodes => nodes::run(&cli),
-        Command::Top(arguments) => top::run(&cli, arguments),
-        Command::Explain(arguments) => questions::explain(&cli, arguments),
-        Command::Cert(arguments) => cert::run(&cli, arguments),
-        Command::Replay(arguments) => replay::run(&cli, arguments),
+        Command::Tail(arguments) => tail::run(cli, arguments),
+        Command::Nodes => nodes::run(cli),
+        Command::Top(arguments) => top::run(cli, arguments),
+        Command::Explain(arguments) => questions::explain(cli, arguments),
+        Command::Cert(arguments) => cert::run(cli, arguments),
+        Command::Replay(arguments) => replay::run(cli, arguments),
+        Command::Schema { kind } => schema::run(*kind, cli.json),
         Command::Completions(arguments) => Ok(manual::completions(arguments.shell)),
-        Command::Manual(arguments) => manual::pages(&arguments.directory),
-        Command::Run(arguments) => Err(run::node(&cli, arguments)),
-        Command::Gate(arguments) => Err(run::gate(&cli, arguments)),
+        Command::Manual(arguments) => match &arguments.directory {
+            Some(directory) => manual::pages(directory),
+            None => Ok(reference::print()),
+        },
+        Command::Run(arguments) => Err(run::node(cli, arguments)),
+        Command::Gate(arguments) => run::gate(cli, arguments),
     }
 }
 
@@ -110,6 +120,7 @@ fn reading(result: anyhow::Result<ExitCode>) -> anyhow::Result<ExitCode> {
 
 /// With `--json`, prints an object for a failure too.
 fn reporting(cli: &Cli, result: anyhow::Result<ExitCode>) -> anyhow::Result<ExitCode> {
+    let result = result.map_err(|error| standalone::with_remedy(cli, error));
     if let (Err(error), true) = (&result, cli.json) {
         print_json(&serde_json::json!({ "ok": false, "error": format!("{error:#}") }))?;
     }

@@ -1,6 +1,6 @@
 //! Questions that a gate answers, such as `weir explain METHOD URL` and `weir explain ACTION`.
 
-use std::{env, net::Ipv4Addr, os::unix::net::UnixStream, path::Path, process::ExitCode};
+use std::{env, net::Ipv4Addr, process::ExitCode};
 
 use anyhow::{Context as _, ensure};
 use serde::de::DeserializeOwned;
@@ -12,7 +12,7 @@ use weir_proto::{
     MAX_MESSAGE_BYTES,
     admin::{MAX_REPLY_BYTES, v1::DocumentRequest},
     gate::{
-        DEFAULT_STATE_DIR, SOCKET_NAME, socket_of_user,
+        socket_of_user,
         v1::{
             CallQuestion, ExplainQuestion, GateQuestion, GateReply, gate_question::Kind,
             questions_client::QuestionsClient,
@@ -24,7 +24,7 @@ use super::{WRONG_USAGE, ask_requests, explain as packets, with_runtime};
 use crate::{
     address::Address,
     cli::{Cli, Explain, Explained},
-    client::{self, ClientError},
+    client::{self, ClientError, gate_without_node},
 };
 
 /// Maximum size of `--body`, which leaves room in the message for the URL and the headers. A larger file is refused.
@@ -189,23 +189,4 @@ async fn reply_on(channel: Channel, kind: Kind) -> anyhow::Result<GateReply> {
     );
     ensure!(reply.error.is_empty(), reply.error);
     Ok(reply)
-}
-
-/// Returns the socket of this user's `weir gate` or of the service, if that runs and the default socket of a node does
-/// not exist.
-pub(super) fn gate_without_node(address: &Address) -> Option<Address> {
-    let Address::Socket(node) = address else {
-        return None;
-    };
-    let is_default = Address::DEFAULT.parse().as_ref() == Ok(address);
-    if !is_default || node.exists() {
-        return None;
-    }
-    let of_service = Path::new(DEFAULT_STATE_DIR).join(SOCKET_NAME);
-    let mut sockets = socket_of_user(|name| env::var_os(name))
-        .into_iter()
-        .chain([of_service]);
-    sockets
-        .find(|socket| UnixStream::connect(socket).is_ok())
-        .map(Address::Socket)
 }

@@ -3,7 +3,7 @@
 use std::{fs, process::ExitCode, time::Duration};
 
 use anyhow::Context as _;
-use weir_language::{Draft, requests::is_requests_file};
+use weir_language::{Draft, FileKind};
 use weir_proto::admin::v1;
 
 use super::{WRONG_USAGE, check::verdict, print_json, replay_requests, with_client};
@@ -14,7 +14,7 @@ use crate::{
     client::{self, Client, ClientError},
     number::{counted, short, span},
     replay::{LimitOutcome, NodeRecord, Outcome, Record, SourceRecord, replay},
-    source::{MAX_BYTES, MAX_FLEET_BYTES},
+    source::MAX_FLEET_BYTES,
     table::{Align, Cell, Table, Tone, output_has_colour},
     view::{Applied, UNKNOWN},
 };
@@ -37,6 +37,9 @@ const AMOUNTS: [&str; 10] = [
     "ban_for",
 ];
 
+/// Maximum size of a file from `--save`. A larger one is refused.
+const MAX_RECORD_BYTES: u64 = 64_000_000;
+
 /// Prints the traffic that a file would have limited.
 pub(super) fn run(cli: &Cli, arguments: &cli::Replay) -> anyhow::Result<ExitCode> {
     let document = match arguments.file.read(MAX_FLEET_BYTES) {
@@ -46,7 +49,10 @@ pub(super) fn run(cli: &Cli, arguments: &cli::Replay) -> anyhow::Result<ExitCode
             return Ok(ExitCode::from(WRONG_USAGE));
         }
     };
-    let is_for_requests = is_requests_file(&document);
+    let is_for_requests = arguments
+        .file
+        .kind_among(&document, &[FileKind::Packets, FileKind::Requests])?
+        == FileKind::Requests;
     if is_for_requests && arguments.demand.is_none() && arguments.save.is_none() {
         return replay_requests::run(cli, arguments, &document);
     }
@@ -68,15 +74,21 @@ pub(super) fn run(cli: &Cli, arguments: &cli::Replay) -> anyhow::Result<ExitCode
     };
     let (record, changed) = match &arguments.demand {
         Some(path) => {
-            let text = match path.read(MAX_BYTES) {
+            let text = match path.read(MAX_RECORD_BYTES) {
                 Ok(text) => text,
                 Err(error) => {
                     eprintln!("weir: {error}");
                     return Ok(ExitCode::from(WRONG_USAGE));
                 }
             };
-            let record = serde_json::from_str(&text)
-                .with_context(|| format!("{path} was not written by --save"))?;
+            let record =
+                serde_json::from_str(&text).map_err(|error| match FileKind::of(&text) {
+                    Some(kind) => anyhow::anyhow!(
+                        "{path}: {}",
+                        kind.in_place_of("a file that --save has written")
+                    ),
+                    None => anyhow::anyhow!("{path} was not written by --save: {error}"),
+                })?;
             (record, Vec::new())
         }
         None => with_client(cli, async |client| {

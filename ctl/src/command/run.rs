@@ -1,17 +1,20 @@
 //! `weir run` and `weir gate`: start a daemon for this host alone.
 
-use std::{env, io, os::unix::process::CommandExt as _, path::PathBuf, process::Command};
+use std::{
+    os::unix::process::CommandExt as _,
+    process::{Command, ExitCode},
+};
 
-use anyhow::anyhow;
-
+use super::{WRONG_USAGE, print_json, quick_start};
 use crate::{
     address::Address,
     cli::{Cli, Gate, Run},
+    daemons,
 };
 
 /// Replaces this process by `weir-node`. Returns only if that fails.
 pub(super) fn node(cli: &Cli, arguments: &Run) -> anyhow::Error {
-    let mut command = daemon("weir-node");
+    let mut command = daemons::command("weir-node");
     command.arg("run");
     for interface in &arguments.iface {
         command.args(["--iface", interface]);
@@ -38,31 +41,39 @@ pub(super) fn node(cli: &Cli, arguments: &Run) -> anyhow::Error {
     replace(cli, &mut command)
 }
 
-/// Replaces this process by `weir-gate`. Returns only if that fails.
-pub(super) fn gate(cli: &Cli, arguments: &Gate) -> anyhow::Error {
-    let mut command = daemon("weir-gate");
-    command.arg("--requests").arg(&arguments.file);
+/// Replaces this process by `weir-gate`. Returns only if that fails, or after `--print`.
+pub(super) fn gate(cli: &Cli, arguments: &Gate) -> anyhow::Result<ExitCode> {
+    let mut command = daemons::command("weir-gate");
+    if let Some(file) = &arguments.file {
+        command.arg("--requests").arg(file);
+    } else {
+        let outcome = quick_start::requests_file(&arguments.to, arguments.rate.as_deref());
+        outcome
+            .messages
+            .iter()
+            .for_each(|message| eprintln!("weir: {message}"));
+        match outcome.text {
+            None => return Ok(ExitCode::from(WRONG_USAGE)),
+            Some(text) if arguments.print => return print_file(cli, &text),
+            Some(text) => command.args(["--requests-text", &text]),
+        };
+    }
     if let Some(address) = &arguments.listen {
         command.args(["--listen", address]);
     }
     if let Some(file) = &arguments.config {
         command.arg("--config").arg(file);
     }
-    replace(cli, &mut command)
+    Err(replace(cli, &mut command))
 }
 
-/// Returns the program beside this one, or else the one in PATH.
-fn daemon(name: &str) -> Command {
-    let beside = own_directory().map(|directory| directory.join(name));
-    Command::new(
-        beside
-            .filter(|path| path.is_file())
-            .unwrap_or_else(|| name.into()),
-    )
-}
-
-fn own_directory() -> Option<PathBuf> {
-    Some(env::current_exe().ok()?.parent()?.to_owned())
+fn print_file(cli: &Cli, text: &str) -> anyhow::Result<ExitCode> {
+    if cli.json {
+        print_json(&serde_json::json!({ "text": text }))?;
+    } else {
+        print!("{text}");
+    }
+    Ok(ExitCode::SUCCESS)
 }
 
 fn replace(cli: &Cli, command: &mut Command) -> anyhow::Error {
@@ -70,13 +81,5 @@ fn replace(cli: &Cli, command: &mut Command) -> anyhow::Error {
         command.arg("--json");
     }
     let error = command.exec();
-    let program = command.get_program().display();
-    if error.kind() != io::ErrorKind::NotFound {
-        return anyhow!("cannot run {program}: {error}");
-    }
-    let place = own_directory().map_or_else(
-        || String::from("beside this command"),
-        |directory| format!("in {}", directory.display()),
-    );
-    anyhow!("{program} is neither {place} nor in PATH; install it beside this command")
+    daemons::failure(command, &error)
 }

@@ -116,7 +116,7 @@ fn the_status_names_what_a_fleet_lacks_that_has_begun_anew() {
     assert!(node.log().contains("may be cut short"));
     with_file(&node, "restore -", &backup).text();
     gate.answers("/closed", &key, "200 acme");
-    status_says(&node, 0, "version 1 of the requests file");
+    status_says(&node, 0, "revision 1 of the requests file");
 }
 
 #[test]

@@ -164,7 +164,7 @@ fn a_running_fleet_keeps_its_newer_data_and_gets_its_history_back() {
     restored.expect(
         0,
         &[
-            "kept, as newer than the backup: version 3",
+            "kept, as newer than the backup: revision 3",
             "partners/revoked",
         ],
     );
@@ -194,9 +194,9 @@ fn data_is_replaced_only_by_force_and_never_by_a_bad_file() {
     with_file(&node, "restore -", &backup).expect(
         1,
         &[
-            "would replace version 2 of the limits file",
+            "would replace revision 2 of the limits file",
             "rate: 2000 packets/s → 1000 packets/s",
-            "would replace version 2 of the requests file",
+            "would replace revision 2 of the requests file",
             "partners/revoked",
             "nothing was changed. --force",
         ],

@@ -12,7 +12,7 @@ fn a_fleet_with_only_a_requests_file_has_a_policy_and_its_rollback_an_author() {
     for mark in ["first", "second"] {
         with_file(&node, "apply -", &document(service, mark)).text();
     }
-    weir(&node, "status").expect(0, &["policy       version 2 of the requests file"]);
+    weir(&node, "status").expect(0, &["policy       revision 2 of the requests file"]);
     weir(&node, "history").expect(0, &["`weir history --document requests`"]);
 
     let mut nameless = node.weir(&["rollback", "--document", "requests"]);
@@ -23,9 +23,13 @@ fn a_fleet_with_only_a_requests_file_has_a_policy_and_its_rollback_an_author() {
             .env_remove("LOGNAME"),
     )
     .text();
+    let user = nix::unistd::User::from_uid(nix::unistd::getuid())
+        .unwrap()
+        .unwrap()
+        .name;
     let history = weir(&node, "history --document requests").text();
     assert!(
-        history.contains("an operator") && !history.contains("not confirmed"),
+        history.contains(&format!("{user}@")) && !history.contains("not confirmed"),
         "{history}"
     );
 

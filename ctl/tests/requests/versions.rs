@@ -26,7 +26,7 @@ fn requests_have_versions_of_their_own() {
         with_file(&one, "apply - --json", &first).json()["version"],
         1
     );
-    weir(&two, "rollback --document requests").fails_with("no version was in force before");
+    weir(&two, "rollback --document requests").fails_with("no revision was in force before");
     let field = json!({"field": "request_headers.set", "before": "x-mark = first", "after": "x-mark = second"});
     assert_eq!(
         with_file(&two, "diff - --json", &second).json()["changes"],
@@ -39,7 +39,7 @@ fn requests_have_versions_of_their_own() {
     )
     .expect(0, &["~ file defaults"]);
     with_file(&two, "apply - --expected-version 7", &second)
-        .fails_with("version 1 is in force, not 7");
+        .fails_with("revision 1 is in force, not 7");
 
     let applied = with_file(&two, "apply - --confirm-within 1h", &second).text();
     assert!(
@@ -47,7 +47,7 @@ fn requests_have_versions_of_their_own() {
         "{applied}"
     );
     assert!(history(&two)[0]["confirm_within_ms"].is_u64());
-    with_file(&one, "apply -", &first).fails_with("version 2 waits to be confirmed");
+    with_file(&one, "apply -", &first).fails_with("revision 2 waits to be confirmed");
     weir(&one, "confirm").fails_with("no change waits");
     assert_eq!(
         weir(&one, "confirm --document requests --json").json()["version"],
@@ -55,7 +55,7 @@ fn requests_have_versions_of_their_own() {
     );
     weir(&one, "confirm --document requests").fails_with("no change waits");
 
-    weir(&one, "rollback 9 --document requests").fails_with("there is no policy version 9");
+    weir(&one, "rollback 9 --document requests").fails_with("there is no policy revision 9");
     assert_eq!(
         weir(&one, "rollback --document requests --json").json()["version"],
         3
@@ -96,7 +96,7 @@ fn a_trial_ends_after_the_death_of_the_leader() {
     assert!(
         applied
             .text()
-            .ends_with("4 entries change; version 3 is in force\n")
+            .ends_with("4 entries change; revision 3 is in force\n")
     );
 }
 

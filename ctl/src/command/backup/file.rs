@@ -6,13 +6,15 @@ use aws_lc_rs::digest;
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
+use weir_language::FileKind;
 use weir_proto::{
     admin::v1::{Backup, Znode},
     backup::MAX_BACKUP_BYTES,
 };
 
 /// Maximum size of a file: the largest backup, with room for escapes. A larger one is neither written nor read.
-pub(super) const MAX_FILE_BYTES: u64 = 2 * MAX_BACKUP_BYTES as u64;
+pub(super) const MAX_FILE_BYTES: u64 = FileKind::Backup.max_bytes();
+const _: () = assert!(MAX_FILE_BYTES >= 2 * MAX_BACKUP_BYTES as u64);
 /// The value of `format`, which tells a backup from other JSON.
 const FORMAT: &str = "weir backup";
 /// The version of the format. It changes if older versions of Weir would restore a file wrongly.
@@ -111,6 +113,13 @@ pub(super) fn decode(text: &str) -> Result<Backup, FileError> {
     };
     let is_intact = checksum(&content.notice, &backup) == content.sha256;
     is_intact.then_some(backup).ok_or(FileError::Changed)
+}
+
+/// Checks the text of a file, and returns its number of znodes.
+pub(in crate::command) fn count_znodes(text: &str) -> Result<usize, String> {
+    decode(text)
+        .map(|backup| backup.znodes.len())
+        .map_err(|error| error.to_string())
 }
 
 impl Entry {

@@ -5,9 +5,10 @@ use std::process::ExitCode;
 use anyhow::anyhow;
 use serde::Serialize;
 use tonic::Code;
+use weir_language::FileKind;
 use weir_proto::admin::v1::{self, backups_client::BackupsClient};
 
-use super::file::{self, MAX_FILE_BYTES};
+use super::file::{self, FileError, MAX_FILE_BYTES};
 use crate::{
     FAILED,
     author::author,
@@ -57,7 +58,12 @@ pub(in crate::command) fn restore(cli: &Cli, arguments: &Restore) -> anyhow::Res
             return Ok(ExitCode::from(WRONG_USAGE));
         }
     };
-    let backup = file::decode(&text).map_err(|error| refuse(error.to_string()))?;
+    let backup = file::decode(&text).map_err(|error| {
+        match FileKind::mismatch(&text, &[FileKind::Backup]) {
+            Some(mismatch) if error == FileError::Foreign => refuse(mismatch.to_string()),
+            _ => refuse(error.to_string()),
+        }
+    })?;
     drop(text);
     let (fleet, taken_at_ms) = (backup.fleet.clone(), backup.taken_at_ms);
     let (force, author) = (arguments.force, author());

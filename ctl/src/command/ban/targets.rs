@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt};
 
 use anyhow::{anyhow, ensure};
 use serde::Serialize;
-use weir_language::MAX_LIST_BYTES;
+use weir_language::{FileKind, MAX_LIST_BYTES};
 use weir_model::{ban::banned_prefix, prefix::Prefix};
 use weir_proto::bans::MAX_BANS;
 
@@ -43,6 +43,8 @@ impl Targets {
                 !bytes.trim_ascii().is_empty(),
                 "{list}: the list is empty; write a comment such as `# none` if it should be"
             );
+            let other_kind =
+                FileKind::of_start(&bytes).filter(|kind| *kind != FileKind::PrefixList);
             let read = weir_language::list_entries(bytes, |line, entry| {
                 let written = entry.map_err(|diagnostic| diagnostic.to_string());
                 match written
@@ -52,6 +54,9 @@ impl Targets {
                     Err(message) => problems.push(Problem { line, message }),
                 }
             });
+            if let Some(kind) = other_kind.filter(|_| read.is_err() || !problems.is_empty()) {
+                anyhow::bail!("{list}: {}", kind.in_place_of(FileKind::PrefixList.title()));
+            }
             read.map_err(|problem| anyhow!("{list}:{problem}"))?;
         }
         ensure!(

@@ -4,11 +4,7 @@ use std::process::ExitCode;
 
 use serde_json::json;
 use tonic::{Code, Response, Status, transport::Channel};
-use weir_language::{
-    LANGUAGE_LEVEL, Problem, Scope,
-    experiment::{self, is_experiment_file},
-    requests::{self, is_requests_file},
-};
+use weir_language::{FileKind, LANGUAGE_LEVEL, Problem, Scope, experiment, requests};
 use weir_proto::admin::{
     MAX_REPLY_BYTES,
     v1::{self, experiments_client::ExperimentsClient},
@@ -25,7 +21,7 @@ use crate::{
     client::ClientError,
     command::{
         WRONG_USAGE,
-        apply::{has_position, print_warnings},
+        apply::{has_position, policy_kind, print_warnings},
         check::verdict,
         print_json, questions, with_runtime,
     },
@@ -107,8 +103,7 @@ fn start(
             return Ok(ExitCode::from(WRONG_USAGE));
         }
     };
-    let (is_valid, problems) =
-        check(&document, rollout.is_some()).map_err(|advice| anyhow::anyhow!("{file} {advice}"))?;
+    let (is_valid, problems) = check(file, &document, rollout.is_some())?;
     let printed: Vec<String> = problems.iter().map(ToString::to_string).collect();
     for problem in &printed {
         eprintln!("{file}:{problem}");
@@ -157,22 +152,29 @@ fn start(
 }
 
 /// Returns true if a file is valid, and its problems. The error is advice for a file of the wrong kind.
-fn check(text: &str, is_rollout: bool) -> Result<(bool, Vec<Problem>), &'static str> {
-    let has_limits = || is_requests_file(text) || text.contains("[[limit]]");
-    Ok(match (is_rollout, is_experiment_file(text)) {
-        (true, true) => return Err("is an experiment file: `weir experiment start` starts it"),
-        (false, false) if has_limits() => {
-            return Err("is no experiment file: `weir apply FILE --to 10%` tries it on some users");
+fn check(file: &Source, text: &str, is_rollout: bool) -> anyhow::Result<(bool, Vec<Problem>)> {
+    let kind = match FileKind::of(text) {
+        _ if is_rollout => policy_kind(file, text)?,
+        Some(kind @ (FileKind::Packets | FileKind::Requests)) => {
+            let advice = "`weir apply FILE --to 10%` tries it on some users";
+            anyhow::bail!(
+                "{file}: {}",
+                kind.in_place_of(FileKind::Experiment.title())
+                    .suggest(advice)
+            );
         }
-        (false, _) => {
+        _ => file.kind_among(text, &[FileKind::Experiment])?,
+    };
+    Ok(match kind {
+        FileKind::Experiment => {
             let outcome = experiment::check(text, None);
             (outcome.value.is_some(), outcome.problems)
         }
-        (true, false) if is_requests_file(text) => {
+        FileKind::Requests => {
             let outcome = requests::check(text, requests::Scope::Fleet);
             (outcome.value.is_some(), outcome.problems)
         }
-        (true, false) => {
+        _ => {
             let outcome = Scope::Fleet.draft(text).outcome;
             (outcome.value.is_some(), outcome.problems)
         }

@@ -7,7 +7,10 @@ use weir_experiment::{
     Baseline, Counter, Forecast, Tally,
     text::{amount, grouped, percent, points},
 };
-use weir_language::experiment::{LENGTHS, check};
+use weir_language::{
+    FileKind,
+    experiment::{LENGTHS, check},
+};
 use weir_model::{
     experiment::{Experiment, Metric, OwnMetric, SLOTS},
     time::millis,
@@ -21,6 +24,8 @@ use crate::{
     source::{MAX_FLEET_BYTES, Source},
 };
 
+const WITHOUT_LOG: &str =
+    "; or state the new users in a day and the metric's value, like --users 5000 --baseline 4%";
 const DAY: Duration = Duration::from_secs(86_400);
 
 /// The requests of an access log.
@@ -51,9 +56,9 @@ pub(super) fn run(cli: &Cli, plan: &Plan) -> anyhow::Result<ExitCode> {
         }
         _ => {
             let entries = match access_log::open(plan.log.as_ref()) {
-Ok(entries) => entries,
-Err(error) => return wrong_usage(error + own.map_or("", |_| "; or state the new users in a day and the metric's value, like --users 5000 --baseline 4%")),
-};
+                Ok(entries) => entries,
+                Err(error) => return wrong_usage(error + own.map_or("", |_| WITHOUT_LOG)),
+            };
             let log = entries.name.clone();
             let (tally, time) =
                 access_log::tally(&experiment, entries).with_context(|| log.clone())?;
@@ -94,7 +99,7 @@ fn by_traffic(
             "{log} has {requests} requests, too few or of too few users; a gate's access log has one JSON \
              object a line in UTF-8"
         )
-})?;
+    })?;
     let basis = format!(
         "{} in {requests} requests of {}",
         percent(forecast.value),
@@ -129,7 +134,12 @@ fn by_users(
             value < 1.0 && plan.deviation.is_none(),
             "{name} is a share of users: give --baseline like 4%, below 100%, and no --deviation"
         );
-        percent(value)
+        // Two decimals would round these to a share that the option refuses.
+        match value {
+            ..0.000_05 => "below 0.01 %".to_owned(),
+            0.999_95.. => "above 99.99 %".to_owned(),
+            _ => percent(value),
+        }
     };
     let forecast = Forecast::of_users(
         experiment,
@@ -139,9 +149,13 @@ fn by_users(
             deviation: plan.deviation,
         },
     );
-    let users = grouped(users_per_day, 0);
+    let users = match users_per_day {
+        ..1.0 => "fewer than 1".to_owned(),
+        1e12.. => format!("{users_per_day:.1e}"),
+        _ => grouped(users_per_day, 0),
+    };
     let forecast = forecast.with_context(|| {
-        format!("{users} new users a day are too few for this length and share")
+        format!("{users} new users a day are too few for this length and share; raise `length` or `share` in [experiment]")
     })?;
     let assumed = match (plan.baseline, plan.deviation, metric.cap()) {
         (None, ..) => " (assumed, for lack of --baseline)",
@@ -201,7 +215,7 @@ fn print(experiment: &Experiment, forecast: &Forecast, basis: &str) {
 
 /// Returns the experiment of a file, if the metric that decides it can be planned.
 fn checked(file: &Source, text: &str) -> anyhow::Result<Experiment> {
-    let outcome = check(text, None);
+    let outcome = check(text, None).expecting(FileKind::Experiment, text);
     for problem in &outcome.problems {
         eprintln!("{file}:{problem}");
     }

@@ -22,7 +22,7 @@ pub(super) fn run(cli: &Cli, arguments: &Usage) -> anyhow::Result<ExitCode> {
         let name = printable(&file.to_string());
         let skip = |line, reason: &str| eprintln!("{name}:{line}: skipped: {}", printable(reason));
         let read = file
-            .open()
+            .open_log("usage records")
             .and_then(|lines| totals.read(BufReader::new(lines), skip));
         read.with_context(|| format!("cannot read {name}"))?;
     }

@@ -208,6 +208,9 @@ fn completed(failure: Option<&v1::BanFailure>) -> Result<(), CallError> {
 const fn is_temporary(error: &ClientError) -> bool {
     matches!(
         error,
-        ClientError::NoSocket(_) | ClientError::Refused(_) | ClientError::Unreachable { .. }
+        ClientError::NoSocket(_)
+            | ClientError::OnlyGate
+            | ClientError::Refused(_)
+            | ClientError::Unreachable { .. }
     )
 }

@@ -1,0 +1,22 @@
+//! `weir schema`. The crate of each reader tests its schema.
+
+use std::process::ExitCode;
+
+use super::print_json;
+use crate::cli::SchemaKind;
+
+/// Prints the JSON Schema of a kind of file.
+pub(super) fn run(kind: SchemaKind, is_one_line: bool) -> anyhow::Result<ExitCode> {
+    let schema = match kind {
+        SchemaKind::Requests => include_str!("../../../model/schemas/requests.json"),
+        SchemaKind::Packets => include_str!("../../../model/schemas/packets.json"),
+        SchemaKind::Gate => include_str!("../../../model/schemas/gate.json"),
+        SchemaKind::Node => include_str!("../../../model/schemas/node.json"),
+    };
+    if is_one_line {
+        print_json(&schema.parse::<serde_json::Value>()?)?;
+    } else {
+        print!("{schema}");
+    }
+    Ok(ExitCode::SUCCESS)
+}
