@@ -664,6 +664,35 @@ tests:
               description: "All its endpoints fail their checks, or its registry lists none."
               runbook: "docs/runbook.md#a-service-has-no-endpoint"
 
+  - name: "WeirServiceFails"
+    interval: 10s
+    input_series:
+      - { series: 'weir_upstream_requests_total{service="legacy",outcome="answered",fleet="eu",instance="a"}', values: "0x60" }
+      - { series: 'weir_upstream_requests_total{service="legacy",outcome="unreachable",fleet="eu",instance="a"}', values: "0+10x20 200x39" }
+      - { series: 'weir_upstream_requests_total{service="orders",outcome="answered",fleet="eu",instance="a"}', values: "0+80x20 1700+100x39" }
+      - { series: 'weir_upstream_requests_total{service="orders",outcome="server_error",fleet="eu",instance="a"}', values: "0+10x20 200x39" }
+      - { series: 'weir_upstream_requests_total{service="orders",outcome="timeout",fleet="eu",instance="a"}', values: "0+10x20 200x39" }
+      - { series: 'weir_upstream_requests_total{service="shop",outcome="answered",fleet="eu",instance="a"}', values: "0+96x60" }
+      - { series: 'weir_upstream_requests_total{service="shop",outcome="server_error",fleet="eu",instance="a"}', values: "0+4x60" }
+      - { series: 'weir_upstream_requests_total{service="quiet",outcome="broken",fleet="eu",instance="a"}', values: "0 1x59" }
+      - { series: 'weir_upstream_requests_total{service="idle",outcome="unreachable",fleet="eu",instance="a"}', values: "0x60" }
+    alert_rule_test:
+      - { eval_time: 1m30s, alertname: WeirServiceFails, exp_alerts: [] }
+      - eval_time: 3m
+        alertname: WeirServiceFails
+        exp_alerts:
+          - exp_labels: { severity: page, fleet: eu, instance: a, service: legacy }
+            exp_annotations:
+              summary: "eu: legacy fails 100% of the attempts of a"
+              description: "Its endpoints refuse or break connections, time out, or respond with server errors."
+              runbook: "docs/runbook.md#a-service-fails"
+          - exp_labels: { severity: page, fleet: eu, instance: a, service: orders }
+            exp_annotations:
+              summary: "eu: orders fails 20% of the attempts of a"
+              description: "Its endpoints refuse or break connections, time out, or respond with server errors."
+              runbook: "docs/runbook.md#a-service-fails"
+      - { eval_time: 10m, alertname: WeirServiceFails, exp_alerts: [] }
+
   - name: "WeirRequestsUndecided"
     interval: 10s
     input_series:

@@ -235,6 +235,18 @@ groups:
           summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $labels.service }} has no healthy endpoint at {{ $labels.instance }}"
           description: "All its endpoints fail their checks, or its registry lists none."
           runbook: "docs/runbook.md#a-service-has-no-endpoint"
+      - alert: WeirServiceFails
+        # The second condition keeps a single failure of a quiet service from paging.
+        expr: |
+          sum by (fleet, instance, service) (rate(weir_upstream_requests_total{outcome!="answered"}[5m]))
+            / sum by (fleet, instance, service) (rate(weir_upstream_requests_total[5m])) > 0.1
+          and sum by (fleet, instance, service) (increase(weir_upstream_requests_total{outcome!="answered"}[5m])) >= 5
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $labels.service }} fails {{ $value | humanizePercentage }} of the attempts of {{ $labels.instance }}"
+          description: "Its endpoints refuse or break connections, time out, or respond with server errors."
+          runbook: "docs/runbook.md#a-service-fails"
       - alert: WeirRequestsUndecided
         expr: sum by (fleet, instance, limit) (rate(weir_request_limit_total{verdict=~"unavailable|too_many_keys"}[1m])) > 0
         for: 1m

@@ -203,6 +203,8 @@ fn endpoint(endpoint: EndpointSnapshot) -> (String, Endpoint) {
     let figures = Endpoint {
         healthy_at: is_healthy.into(),
         unhealthy_at: (!is_healthy).into(),
+        failing_at: (is_healthy && endpoint.failure.is_some()).into(),
+        failure: endpoint.failure,
         in_flight: endpoint.in_flight.into(),
     };
     (endpoint.url, figures)

@@ -183,13 +183,18 @@ pub struct Service {
 }
 
 /// An endpoint of a service.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Endpoint {
     /// The number of gates that use it.
     pub healthy_at: u64,
     /// The number of gates that avoid it.
     pub unhealthy_at: u64,
+    /// The number of gates that use it although its last attempts have failed.
+    pub failing_at: u64,
+    /// The cause of its failures at one of the gates, such as `connection refused`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
     /// The requests that it has now.
     pub in_flight: u64,
 }
@@ -349,6 +354,8 @@ impl Service {
         merge(&mut self.endpoints, other.endpoints, |sum, endpoint| {
             add(&mut sum.healthy_at, endpoint.healthy_at);
             add(&mut sum.unhealthy_at, endpoint.unhealthy_at);
+            add(&mut sum.failing_at, endpoint.failing_at);
+            sum.failure = sum.failure.take().or(endpoint.failure);
             add(&mut sum.in_flight, endpoint.in_flight);
         });
         if let Some(throttle) = other.throttle {

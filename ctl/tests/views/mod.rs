@@ -2,5 +2,6 @@
 
 mod access;
 mod alone;
+mod endpoints;
 mod fleet;
 mod scene;

@@ -123,6 +123,21 @@ fn five_consecutive_failures_eject_at_most_half() {
 }
 
 #[test]
+fn an_endpoint_keeps_failing_until_a_success_with_or_without_an_ejection() {
+    for count in [1, 2] {
+        let all = endpoints(count);
+        let health = &all[0].health;
+        fail(&all, 0, 4);
+        assert!(health.has_failed() && !health.keeps_failing());
+        assert_eq!(fail(&all, 0, 1), count == 2);
+        assert_eq!(health.standing(NOW + EJECTION_TIME), Standing::Healthy);
+        assert!(health.keeps_failing());
+        record_answer(&all, health, false, NOW + EJECTION_TIME);
+        assert!(!health.has_failed() && !health.keeps_failing());
+    }
+}
+
+#[test]
 fn three_checks_take_an_endpoint_out_and_two_bring_it_back() {
     let health = Health::default();
     let standings: String = "--+---+-++"

@@ -2,6 +2,7 @@
 
 use http::StatusCode;
 use weir_admission::{CallDecision, CallPreview, LimitPreview, MinimumPreview, Preview};
+use weir_model::names::printable;
 use weir_proxy::{EndpointSnapshot, Explanation, Treatment, throttle};
 
 /// Maximum number of endpoints that are listed. The JSON has all.
@@ -144,9 +145,15 @@ fn endpoint(endpoint: &EndpointSnapshot) -> String {
         name,
         weight,
         standing,
+        failure,
         in_flight,
     } = endpoint;
-    let mut text = format!("{url}: {standing}, {in_flight} in flight");
+    let state = match (*standing, failure.as_deref().map(printable)) {
+        ("healthy", Some(cause)) => format!("failing: {cause}, still in use"),
+        (_, Some(cause)) => format!("{standing}: {cause}"),
+        (_, None) => (*standing).to_owned(),
+    };
+    let mut text = format!("{url}: {state}, {in_flight} in flight");
     text.extend((*weight != 1).then(|| format!(", weight {weight}")));
     text.extend(name.as_ref().map(|name| format!(", an address of {name}")));
     text

@@ -38,7 +38,10 @@ pub enum Standing {
 #[derive(Debug, Default)]
 pub struct Health {
     in_flight: AtomicU32,
+    /// Consecutive failed requests since its last ejection.
     failures: AtomicU32,
+    /// Consecutive failed requests, which an ejection does not reset.
+    failures_since_success: AtomicU64,
     /// The start of its slow start, in nanoseconds. It lies in the future during an ejection.
     serves_from: AtomicU64,
     is_ejected: AtomicBool,
@@ -67,6 +70,18 @@ impl Health {
         } else {
             Standing::Healthy
         }
+    }
+
+    /// Returns true if its last request has failed.
+    #[must_use]
+    pub fn has_failed(&self) -> bool {
+        self.failures_since_success.load(Relaxed) != 0
+    }
+
+    /// Returns true if enough consecutive requests have failed for an ejection, even if none was possible.
+    #[must_use]
+    pub fn keeps_failing(&self) -> bool {
+        self.failures_since_success.load(Relaxed) >= FAILURES_TO_EJECT.into()
     }
 
     /// Returns the number of its requests in flight.
@@ -125,6 +140,7 @@ impl Health {
     fn restart(&self, now: Duration) {
         self.contrary_checks.store(0, Relaxed);
         self.failures.store(0, Relaxed);
+        self.failures_since_success.store(0, Relaxed);
         self.is_ejected.store(false, SeqCst);
         self.serves_from.store(nanos(now), SeqCst);
     }
@@ -142,8 +158,12 @@ pub fn record_answer<E: AsRef<Health>>(
         if endpoint.failures.load(Relaxed) != 0 {
             endpoint.failures.store(0, Relaxed);
         }
+        if endpoint.has_failed() {
+            endpoint.failures_since_success.store(0, Relaxed);
+        }
         return false;
     }
+    endpoint.failures_since_success.fetch_add(1, Relaxed);
     let ejected = || all.iter().filter(|e| e.as_ref().is_ejected(now)).count();
     if endpoint.is_ejected(now)
         || endpoint.failures.fetch_add(1, Relaxed) < FAILURES_TO_EJECT - 1

@@ -87,8 +87,11 @@ pub struct EndpointSnapshot {
     pub name: Option<String>,
     /// Its weight.
     pub weight: u16,
-    /// `healthy`; `ejected` after failed requests; `down` after failed checks.
+    /// The balancer's state: `healthy` while it is in use; `ejected` after failed requests; `down` after failed checks.
     pub standing: &'static str,
+    /// The cause, if its last attempts have failed. It may be in use nevertheless, for example as the only endpoint.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
     /// Its requests in flight.
     pub in_flight: u32,
 }
@@ -154,6 +157,7 @@ impl ServiceSnapshot {
                 Standing::Ejected => "ejected",
                 Standing::Down => "down",
             },
+            failure: member.target.failure(now),
             in_flight: member.target.health.in_flight(),
         });
         let attempts = service.attempts.iter().map(|count| count.load(Relaxed));

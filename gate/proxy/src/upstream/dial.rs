@@ -1,9 +1,10 @@
 //! The transport to an endpoint: its socket, and TLS.
 
-use std::{error::Error, iter::once};
+use std::{error::Error, io, iter::once};
 
 use tokio::io::{AsyncRead, AsyncWrite};
 use weir_model::requests::{Location, Scheme};
+use weir_tls::DialError;
 
 use super::{target::Target, tls::Verifier, unix::AllowedSockets};
 use crate::socket::Socket;
@@ -43,4 +44,19 @@ pub(super) async fn open(
     } else {
         Box::new(socket)
     })
+}
+
+/// Returns the cause of a failed connection, without the addresses and the advice that the log has.
+pub(super) fn cause(error: &ConnectError) -> String {
+    let source = match error.downcast_ref() {
+        Some(DialError::UnknownHost { .. }) => return "unknown host".to_owned(),
+        Some(DialError::Unreachable(all)) => all.first().map(|(_, error)| error),
+        None => error.downcast_ref::<io::Error>(),
+    };
+    match source.map(io::Error::kind) {
+        Some(io::ErrorKind::ConnectionRefused) => "connection refused".to_owned(),
+        Some(io::ErrorKind::TimedOut) => "connection timed out".to_owned(),
+        Some(io::ErrorKind::NotFound) => "no such socket".to_owned(),
+        _ => source.map_or_else(|| error.to_string(), ToString::to_string),
+    }
 }

@@ -49,6 +49,14 @@ impl AttemptResult {
         "broken",
         "timeout",
     ];
+    /// The words for repeated results, in the same order.
+    pub(super) const CAUSES: [&str; 5] = [
+        "responses",
+        "server errors",
+        "no connection",
+        "broken connections",
+        "timeouts",
+    ];
 }
 
 /// A shared [`Target`], in the form that the balancer takes.
@@ -220,6 +228,9 @@ impl Service {
     pub(crate) fn record(&self, target: &Target, outcome: AttemptResult, now: Instant) {
         self.attempts[outcome as usize].fetch_add(1, Relaxed);
         let has_failed = outcome != AttemptResult::Answered;
+        if has_failed {
+            target.note_failure(outcome);
+        }
         if balancing::record_answer(&self.members.load(), &target.health, has_failed, clock(now)) {
             let (service, endpoint, seconds) = (&self.name, &target.url, EJECTION_TIME.as_secs());
             warn!(

@@ -1,21 +1,23 @@
 //! One endpoint of a service in a running gate.
 
 use std::{
-    fmt::Display,
     net::SocketAddr,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
 
 use arc_swap::ArcSwapOption;
 use tracing::warn;
-use weir_gate_core::balancing::Health;
+use weir_gate_core::balancing::{Health, Standing};
 use weir_model::requests::{Location, Scheme};
 
-use super::dial::Dialer;
+use super::{
+    dial::{self, ConnectError, Dialer},
+    service::AttemptResult,
+};
 
 static NEXT_TARGET: AtomicU64 = AtomicU64::new(0);
 
@@ -69,7 +71,10 @@ pub(crate) struct Target {
     /// The address to try if its own accepts no connection.
     pub(super) fallback: ArcSwapOption<SocketAddr>,
     idle_ms: AtomicU64,
-    is_unreachable: AtomicBool,
+    /// The cause, if the last attempt to connect has failed.
+    connect_failure: ArcSwapOption<String>,
+    /// The [`AttemptResult`] of its last failed request.
+    last_failure: AtomicUsize,
 }
 
 impl Target {
@@ -83,7 +88,8 @@ impl Target {
             dialer,
             fallback: ArcSwapOption::empty(),
             idle_ms: AtomicU64::new(0),
-            is_unreachable: AtomicBool::new(false),
+            connect_failure: ArcSwapOption::empty(),
+            last_failure: AtomicUsize::new(0),
         }
     }
 
@@ -105,9 +111,31 @@ impl Target {
         self.idle_ms.store(idle.as_millis() as u64, Relaxed);
     }
 
-    /// Logs the first of consecutive failures to connect.
-    pub(super) fn note_connection(&self, failure: Option<impl Display>) {
-        let was_unreachable = self.is_unreachable.swap(failure.is_some(), Relaxed);
+    /// Returns the cause in a few words, if the endpoint fails. One failed connection is enough, whereas a single
+    /// error or timeout may be due to its request.
+    pub(crate) fn failure(&self, now: Duration) -> Option<String> {
+        let health = &self.health;
+        match self.connect_failure.load().as_deref() {
+            Some(cause) if health.has_failed() || health.standing(now) == Standing::Down => {
+                Some(cause.clone())
+            }
+            _ => health
+                .keeps_failing()
+                .then(|| AttemptResult::CAUSES[self.last_failure.load(Relaxed)].to_owned()),
+        }
+    }
+
+    pub(super) fn note_failure(&self, result: AttemptResult) {
+        self.last_failure.store(result as usize, Relaxed);
+    }
+
+    /// Keeps the result of an attempt to connect, and logs the first of consecutive failures.
+    pub(super) fn note_connection(&self, failure: Option<&ConnectError>) {
+        if failure.is_none() && self.connect_failure.load().is_none() {
+            return;
+        }
+        let cause = failure.map(|error| Arc::new(dial::cause(error)));
+        let was_unreachable = self.connect_failure.swap(cause).is_some();
         if let Some(error) = failure.filter(|_| !was_unreachable) {
             warn!(endpoint = self.url, %error, "cannot connect to an endpoint");
         }
