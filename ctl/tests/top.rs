@@ -188,10 +188,12 @@ fn a_tick_without_an_answer_ends_the_output() {
 fn keys_work_on_a_terminal() {
     let daemon = fed(100, 1_000);
     let tmux = Tmux::start(&daemon, "keys", (80, 24), "top --interval 100ms");
-    let screen = tmux.screen(|screen| screen.contains("edge-08 ") && screen.contains('█'));
+    let screen = tmux.screen(|screen| {
+        screen.contains("nodes on ") && screen.contains(" edge-") && screen.contains('█')
+    });
     println!("{screen}");
     assert!(
-        screen.contains("1 of 1000") && screen.contains("100 nodes"),
+        screen.contains(" of 1000") && screen.contains("100 nodes"),
         "{screen}"
     );
     assert!(

@@ -16,10 +16,7 @@ pub(super) const KEYS: [(&str, &str); 13] = [
     ("PgUp PgDn, Home End", "move it further"),
     ("Enter", "open the selected row"),
     ("Esc, Backspace", "go back"),
-    (
-        "l, n, t",
-        "all limits, all nodes, the traffic of all routes",
-    ),
+    ("l, n, t", "all limits, the nodes of a fleet, all routes"),
     ("/", "show only names that contain a word"),
     ("s, r", "change the sort column, reverse the order"),
     ("o d a u", "sort by offered, dropped, admitted, part used"),
@@ -107,7 +104,7 @@ impl Screen {
             KeyCode::Esc | KeyCode::Backspace | KeyCode::Left => self.back(),
             KeyCode::Char('l') => self.pages.truncate(1),
             KeyCode::Char('t') => self.open(Kind::Routes),
-            KeyCode::Char('n') => self.open(Kind::Nodes),
+            KeyCode::Char('n') if !self.requests.is_alone() => self.open(Kind::Nodes),
             KeyCode::Char('/') => {
                 self.page_mut().filter.clear();
                 self.typed = Some(String::new());

@@ -1,7 +1,10 @@
 //! The request limits and routes on the screen.
 
 use weir_proto::admin::v1;
-use weir_traffic::figures::{Figures, Limit, Route};
+use weir_traffic::{
+    figures::{Figures, Limit, Route},
+    heavy_keys,
+};
 
 use crate::view::{LimitState, RouteRow};
 
@@ -61,6 +64,25 @@ impl Requests {
             .limits
             .get(limit.name.trim_end_matches(SUFFIX))
             .filter(|_| limit.unit == UNIT)
+    }
+
+    /// Returns the approximate rate of the refusals that the list of a row's keys still shows.
+    pub(super) fn recent_refusal_rate(&self, state: &LimitState) -> f64 {
+        let enforced = self.limit_of(state).filter(|limit| !limit.is_shadow);
+        let refusals = enforced
+            .and_then(|limit| limit.top.as_ref())
+            .map_or(0, |top| top.refusals);
+        refusals as f64 / heavy_keys::PERIOD.as_secs_f64()
+    }
+
+    /// Returns the latest revision of the requests file that a gate has; 0 without one.
+    pub(super) fn revision(&self) -> u64 {
+        self.figures
+            .gates
+            .iter()
+            .map(|gate| gate.version)
+            .max()
+            .unwrap_or(0)
     }
 
     /// Returns true if the figures are those of a gate without a node.

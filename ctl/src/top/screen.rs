@@ -23,6 +23,8 @@ pub(crate) struct Screen {
     pub(super) requests: Requests,
     /// The open pages. Never empty; the last one is visible.
     pub(super) pages: Vec<Page>,
+    /// The limit that refused most when refusals first appeared. The cursor rests on it until a key moves it.
+    opening_limit: Option<String>,
     /// The filter while it is typed after `/`.
     pub(super) typed: Option<String>,
     pub(super) is_helping: bool,
@@ -133,6 +135,7 @@ impl Screen {
             history: History::default(),
             requests: Requests::default(),
             pages: [Page::new(Kind::Limits)].into_iter().chain(limit).collect(),
+            opening_limit: None,
             typed: None,
             is_helping: false,
             is_paused: false,
@@ -155,7 +158,26 @@ impl Screen {
         if is_tick {
             self.history.observe(&overview.limits);
         }
+        if self.opening_limit.is_none() {
+            self.opening_limit = self.most_refusing(&overview.limits);
+        }
         self.overview = Some(overview);
+    }
+
+    fn most_refusing(&self, limits: &[LimitState]) -> Option<String> {
+        let rates = limits.iter().map(|state| {
+            (
+                state
+                    .limit
+                    .dropped
+                    .max(self.requests.recent_refusal_rate(state)),
+                state,
+            )
+        });
+        let (_, state) = rates
+            .filter(|(rate, _)| *rate > 0.0)
+            .min_by(|a, b| b.0.total_cmp(&a.0))?;
+        Some(state.limit.name.clone())
     }
 
     /// Records a failed request.
@@ -236,7 +258,7 @@ impl Screen {
         self.rows().into_iter().map(|row| row.index).collect()
     }
 
-    /// Returns the name under the cursor. Initially that is the first row.
+    /// Returns the name under the cursor. Initially that is the limit that refuses most, or else the first row.
     pub(super) fn selected(&self) -> Option<&str> {
         let rows = self.rows();
         let at = self.cursor_in(&rows);
@@ -258,7 +280,11 @@ impl Screen {
     }
 
     fn cursor_in(&self, rows: &[Row<'_>]) -> usize {
-        let selected = self.page().selected.as_deref();
+        let page = self.page();
+        let is_as_opened =
+            page.kind == Kind::Limits && page.sort == Sort::Given && !page.is_reversed;
+        let opening = self.opening_limit.as_deref().filter(|_| is_as_opened);
+        let selected = page.selected.as_deref().or(opening);
         let at = rows.iter().position(|row| Some(row.name) == selected);
         at.unwrap_or(0)
     }

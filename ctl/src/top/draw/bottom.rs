@@ -35,14 +35,18 @@ pub(super) fn draw(screen: &Screen, area: Rect, pen: &mut Pen<'_>) {
     };
     let back = (screen.pages.len() > 1).then_some(("Esc", "back"));
     let routes = (back.is_none() && !screen.requests.routes.is_empty()).then_some(("t", "routes"));
-    let keys = closer.into_iter().chain(back).chain(routes).chain([
-        ("s", "sort"),
-        ("/", "filter"),
-        ("n", "nodes"),
-        ("p", if screen.is_paused { "resume" } else { "pause" }),
-        ("?", "keys"),
-        ("q", "quit"),
-    ]);
+    let nodes = (!screen.requests.is_alone()).then_some(("n", "nodes"));
+    let keys = closer
+        .into_iter()
+        .chain(back)
+        .chain(routes)
+        .chain([("s", "sort"), ("/", "filter")])
+        .chain(nodes)
+        .chain([
+            ("p", if screen.is_paused { "resume" } else { "pause" }),
+            ("?", "keys"),
+            ("q", "quit"),
+        ]);
     let mut line = Line::default();
     for (key, what) in keys {
         line.push_span(Span::styled(key, theme.strong()));
@@ -60,7 +64,10 @@ pub(super) fn help(screen: &Screen, area: Rect, pen: &mut Pen<'_>) {
         ("!", "a limit with a broken promise; a missing node"),
         ("v", "a limit that drops now"),
         ("f", "on the floor: at least half of the nodes; this node"),
-        ("s", "shadow mode: it counts, but drops nothing"),
+        (
+            "s",
+            "shadow mode: drops nothing; (6) is what it would refuse",
+        ),
         ("*", "the node that leads"),
     ];
     for (key, what) in KEYS {

@@ -32,15 +32,7 @@ pub(super) fn draw(screen: &Screen, area: Rect, pen: &mut Pen<'_>) {
     let room = first.width.saturating_sub(width_of(&state) + 3);
     if screen.requests.is_alone() {
         let figures = &screen.requests.figures;
-        pen.text(
-            shifted(first, 1),
-            &format!(
-                "one gate, no node{}policy {}",
-                theme.dot(),
-                figures.gates[0].version
-            ),
-            Style::new(),
-        );
+        pen.text(shifted(first, 1), "one gate, no node", Style::new());
         pen.text(
             shifted(second, 1),
             &[
@@ -97,7 +89,7 @@ fn alarm(screen: &Screen) -> Option<(String, Style)> {
     };
     Some((
         format!(
-            "version {} will be rolled back in {} unless `weir confirm` keeps it",
+            "packet limits revision {} is undone in {} unless `weir confirm` keeps it",
             trial.version,
             span(trial.confirm_within_ms)
         ),
@@ -142,19 +134,11 @@ fn coordination(overview: &Overview, screen: &Screen) -> Vec<Vec<Span<'static>>>
         ]
     });
     let policy = match overview.policy_version {
-        0 if screen
-            .requests
-            .figures
-            .gates
-            .iter()
-            .any(|gate| gate.version > 0) =>
-        {
-            vec![Span::raw("no packet limits")]
-        }
-        0 => vec![Span::styled("no policy", theme.warning())],
-        version => vec![Span::raw(format!("policy {version}"))],
+        0 if screen.requests.revision() > 0 => Some(vec![Span::raw("no packet limits")]),
+        0 => Some(vec![Span::styled("no policy", theme.warning())]),
+        _ => None,
     };
-    [Some(leader), zookeeper, Some(policy)]
+    [Some(leader), zookeeper, policy]
         .into_iter()
         .flatten()
         .collect()
@@ -204,7 +188,7 @@ fn health(overview: &Overview, theme: Theme) -> Vec<Vec<Span<'static>>> {
         Some(vec![Span::raw(format!("{members} nodes"))]),
         counted(gone, "gone", theme.bad()),
         counted(floor, "on floor", theme.warning()),
-        counted(pending as usize, "without this policy", theme.warning()),
+        counted(pending as usize, "on an older revision", theme.warning()),
         Some(vec![Span::raw(format!("{limits} limits"))]),
         counted(dropping, "dropping", theme.warning()),
     ]

@@ -7,7 +7,7 @@ use ratatui::{
 
 use super::{
     COLUMNS_FOR_TWO, ROWS_FOR_PARTS, cut,
-    grid::{Column, Pen},
+    grid::{Column, Pen, width_of},
     nodes,
     page_table::{BY_OTHERS, PageTable, adding_up, dropped, percent, plain},
     per_second, requests, sources, split,
@@ -22,23 +22,41 @@ use crate::{
     view::LimitState,
 };
 
-const COLUMNS: [Column; 15] = [
-    Column::text("", 1, 1, 0),
-    Column::text("LIMIT", 16, 40, 0),
-    Column::number("BUDGET", 8, 0),
-    Column::number("OFFERED", 7, 0),
-    Column::number("ADMITTED", 8, 2),
-    Column::number("DROPPED", 7, 0),
-    Column::number(BY_OTHERS, 9, 2),
-    Column::text("UNIT", 6, 6, 3),
-    Column::text("TREND", 12, 60, 1),
-    Column::number("USED", 6, 4),
-    Column::text("PROMISE", 7, 7, 5),
-    Column::text("MODE", 7, 7, 6),
-    Column::number("ON FLOOR", 8, 7),
-    Column::number("BURST", 9, 8),
-    Column::text("PER", 12, 12, 9),
-];
+/// The width of the budgets of packet limits.
+const MIN_BUDGET_WIDTH: u16 = 8;
+/// The width beyond which the budget of a request limit is cut.
+const MAX_BUDGET_WIDTH: u16 = 19;
+
+/// Returns the columns. Long budgets take their room from the trend.
+fn columns(screen: &Screen) -> [Column; 15] {
+    let budgets = screen
+        .requests
+        .figures
+        .limits
+        .values()
+        .map(|limit| width_of(&requests::budget(limit)));
+    let budget = budgets
+        .fold(MIN_BUDGET_WIDTH, u16::max)
+        .min(MAX_BUDGET_WIDTH);
+    let trend = (12 + MIN_BUDGET_WIDTH - budget).max(5);
+    [
+        Column::text("", 1, 1, 0),
+        Column::text("LIMIT", 16, 40, 0),
+        Column::number("BUDGET", budget, 0),
+        Column::number("OFFERED", 7, 0),
+        Column::number("ADMITTED", 8, 2),
+        Column::number("DROPPED", 7, 0),
+        Column::number(BY_OTHERS, 9, 2),
+        Column::text("UNIT", 6, 6, 3),
+        Column::text("TREND", trend, 60, 1),
+        Column::number("USED", 6, 4),
+        Column::text("PROMISE", 7, 7, 5),
+        Column::text("MODE", 7, 7, 6),
+        Column::number("ON FLOOR", 8, 7),
+        Column::number("BURST", 9, 8),
+        Column::text("PER", 12, 12, 9),
+    ]
+}
 
 /// Percentage of the rows for the lower parts.
 const LOWER_PERCENT: u16 = 40;
@@ -83,9 +101,9 @@ fn table(screen: &Screen, area: Rect, pen: &mut Pen<'_>) {
     let overview = screen.overview.as_ref();
     let limits = overview.map_or(&[][..], |overview| &overview.limits);
     let table = PageTable {
-        title: "limits",
+        title: &title(screen),
         columns: &adding_up(
-            &COLUMNS,
+            &columns(screen),
             limits.iter().map(|state| state.limit.dropped_elsewhere),
         ),
         all: limits.len(),
@@ -99,6 +117,22 @@ fn table(screen: &Screen, area: Rect, pen: &mut Pen<'_>) {
     table.draw(screen, area, pen, |index, title, width| {
         cell(screen, &limits[index], title, width, theme)
     });
+}
+
+/// Returns the title of the table, with the revisions of the files that its limits come from.
+fn title(screen: &Screen) -> String {
+    let packets = screen
+        .overview
+        .as_ref()
+        .map_or(0, |overview| overview.policy_version);
+    let mut parts = vec!["limits".to_owned()];
+    for (file, revision) in [
+        ("packet limits", packets),
+        ("requests file", screen.requests.revision()),
+    ] {
+        parts.extend((revision > 0).then(|| format!("{file} revision {revision}")));
+    }
+    parts.join(screen.theme.dot())
 }
 
 fn cell(

@@ -131,10 +131,10 @@ pub(super) fn draw_node(screen: &Screen, name: &str, area: Rect, pen: &mut Pen<'
 fn described(member: &Member) -> String {
     let state = if member.live { "live" } else { "gone" };
     let role = if member.is_leader { ", leads" } else { "" };
-    let policy = member.policy_version;
+    let revision = member.policy_version;
     let address = &member.node.address;
     format!(
-        "{}  {state}{role}, policy {policy}  {address}",
+        "{}  {state}{role}, packet limits revision {revision}  {address}",
         member.node.name
     )
 }

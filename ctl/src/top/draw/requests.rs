@@ -1,7 +1,11 @@
 //! The traffic of routes, and the heaviest keys of a request limit.
 
 use ratatui::{layout::Rect, text::Line};
-use weir_traffic::{figures::Limit, number::grouped, outcome::Outcome};
+use weir_traffic::{
+    figures::Limit,
+    number::{grouped, short},
+    outcome::Outcome,
+};
 
 use super::{
     ROWS_FOR_PARTS, cut,
@@ -94,17 +98,22 @@ fn route_cell(screen: &Screen, index: usize, title: &str) -> Line<'static> {
 /// Returns a cell of the table of limits, if it differs from that of a packet limit.
 pub(super) fn setting(limit: &Limit, title: &str) -> Option<String> {
     Some(match title {
-        "BUDGET" => limit
-            .allows
-            .split(',')
-            .next()?
-            .replace(" requests", "")
-            .replace(" tokens", ""),
+        "BUDGET" => budget(limit),
+        "DROPPED" if limit.is_shadow => format!("({})", short(limit.would_refuse.rate)),
         "PROMISE" => limit.promise.clone(),
         "PER" => printable(&limit.per.join(",")),
         "USED" | "BURST" => "-".to_owned(),
         _ => return None,
     })
+}
+
+/// Returns the numbers of a limit in short: `20/s`, `8000/day/key`, `4 slots`.
+pub(super) fn budget(limit: &Limit) -> String {
+    let allows = limit.allows.split(',').next().unwrap_or_default();
+    let amount = allows.replace(" requests", "").replace(" tokens", "");
+    let slots = if amount.contains('/') { "" } else { " slots" };
+    let each = if limit.per.is_empty() { "" } else { "/key" };
+    format!("{amount}{slots}{each}")
 }
 
 pub(super) fn described(name: &str, limit: &Limit) -> Line<'static> {

@@ -1,6 +1,8 @@
 //! The drawn screens, character by character.
 
 use ratatui::{Terminal, backend::TestBackend, crossterm::event::KeyCode, style::Color};
+use serde_json::json;
+use weir_proto::admin::v1;
 
 use super::draw;
 use crate::top::{
@@ -68,6 +70,68 @@ fn larger_terminals_show_more_columns() {
     for column in ["ADMITTED", "FLOOR", "~41.0k"] {
         assert!(page.contains(column), "{column} in\n{page}");
     }
+}
+
+/// Gives the screen the figures of a standalone gate, whose limits `daily` and `each-client` refuse at these rates.
+fn observe_gate(screen: &mut Screen, [daily, each_client]: [f64; 2]) {
+    let keyed = |allows: &str, rate: f64| json!({"allows": allows, "per": ["address"], "refused": {"rate": rate}, "top": {}});
+    let figures = json!({
+        "gates": [{"version": 2}],
+        "limits": {
+            "daily": keyed("8000 requests/day", daily),
+            "each-client": keyed("8 requests/s", each_client),
+            "exports": {"allows": "4 requests"},
+            "tighter": {"allows": "5 requests/s", "is_shadow": true, "would_refuse": {"rate": 31}},
+        },
+    });
+    screen.observe_gates(serde_json::from_value(figures).unwrap(), None);
+    screen.observe(v1::OverviewReply::default().into(), true);
+}
+
+fn idle_gate() -> Screen {
+    let mut screen = Screen::new(
+        Theme::new(false, true),
+        std::time::Duration::from_secs(1),
+        None,
+    );
+    observe_gate(&mut screen, [0.0, 0.0]);
+    screen
+}
+
+#[test]
+fn the_cursor_starts_on_the_limit_that_refuses_and_then_only_keys_move_it() {
+    let mut screen = idle_gate();
+    for rates in [[1.0, 6.0], [9.0, 0.0]] {
+        observe_gate(&mut screen, rates);
+        let page = rows(&screen, 80, 24);
+        assert!(page.contains("refused by each-client"), "{page}");
+    }
+    press(&mut screen, &[KeyCode::Up]);
+    observe_gate(&mut screen, [0.0, 6.0]);
+    assert_eq!(screen.selected(), Some("daily"));
+}
+
+#[test]
+fn request_limits_show_budgets_of_keys_and_refusals_of_shadow_mode() {
+    let page = rows(&idle_gate(), 80, 24);
+    for text in [
+        " 8000/day/key ",
+        " 8/s/key ",
+        " 4 slots ",
+        " 5/s ",
+        " (31)  req/s",
+        "requests file revision 2",
+    ] {
+        assert!(page.contains(text), "{text} in\n{page}");
+    }
+}
+
+#[test]
+fn a_standalone_gate_has_no_list_of_nodes() {
+    let mut screen = idle_gate();
+    press(&mut screen, &[KeyCode::Char('n')]);
+    let page = rows(&screen, 80, 24);
+    assert!(page.contains("daily") && !page.contains("nodes"), "{page}");
 }
 
 #[test]
