@@ -61,13 +61,13 @@ impl Changes {
                 @for problem in &problems { p.notice { (text(problem)) } }
                 p.quiet {
                     @match host {
-                        Host::Gate => "These are the versions that the gate has read since its start.",
+                        Host::Gate => "These are the revisions that the gate has read since its start.",
                         Host::Node if !entries.is_empty() => {
-                            code { "weir rollback VERSION" } " activates an earlier one again. Add "
+                            code { "weir rollback REVISION" } " activates an earlier revision of the packet limits file again. Add "
                             code { "--document requests" } " for the requests file."
                         },
                         Host::Node => @if problems.is_empty() {
-                            "No policy has been applied yet. Use " code { "weir apply FILE" } "."
+                            "No file has been applied yet. Use " code { "weir apply FILE" } "."
                         },
                     }
                 }
@@ -85,7 +85,7 @@ impl Changes {
         if let btree_map::Entry::Vacant(place) = self.0.entry(entry.key()) {
             let previous = entry
                 .previous
-                .ok_or("the version before it is no longer stored")?;
+                .ok_or("the revision before it is no longer stored")?;
             if Instant::now() > end {
                 return Err("comparing…".to_owned());
             }
@@ -133,14 +133,14 @@ fn version(
         article.now[version.in_force] {
             header {
                 b {
-                    @match document { Document::Packets => "Limits file", Document::Requests => "Requests file" }
-                    ", version " (version.version)
+                    @match document { Document::Packets => "Packet limits file", Document::Requests => "Requests file" }
+                    ", revision " (version.version)
                 }
                 span { (state(version)) }
                 span.by {
                     @match (&version.author, version.restores) {
                         (Some(by), _) => (author(by)),
-                        (None, Some(_)) => span.quiet { "by nobody: the version before was not confirmed" },
+                        (None, Some(_)) => span.quiet { "by nobody: the revision before was not confirmed" },
                         (None, None) => @if host == Host::Node { span.quiet { "author unknown" } },
                     }
                 }
@@ -164,7 +164,7 @@ fn state(version: &v1::Version) -> Markup {
         @if let Some(by) = &version.confirmed_by { span.quiet { " · confirmed " (author(by)) } }
         @match version.restores {
             Some(0) => span.quiet { " · no limits again" },
-            Some(restored) => span.quiet { " · version " (restored) " again" },
+            Some(restored) => span.quiet { " · revision " (restored) " again" },
             None => {},
         }
     }

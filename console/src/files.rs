@@ -20,11 +20,12 @@ macro_rules! file {
     };
 }
 
-const FILES: [File; 12] = [
+const FILES: [File; 13] = [
     file!("console.css", STYLE, "console.css"),
     file!("theme.js", SCRIPT, "theme.js"),
     file!("console.js", SCRIPT, "console.js"),
     file!("charts.js", SCRIPT, "charts.js"),
+    file!("columns.js", SCRIPT, "columns.js"),
     file!("history.js", SCRIPT, "history.js"),
     file!("list.js", SCRIPT, "list.js"),
     file!("refresh.js", SCRIPT, "refresh.js"),

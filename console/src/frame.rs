@@ -59,7 +59,7 @@ fn bar(host: Host, view: &str) -> Markup {
     let experiments = ("/experiments", "Experiments", ["experiments", ""]);
     let places: &[_] = match host {
         Host::Node => &[
-            ("/", "Limits", ["limits", "limit"]),
+            ("/", "Packets", ["limits", "limit"]),
             ("/nodes", "Nodes", ["nodes", "node"]),
             changes,
             requests,

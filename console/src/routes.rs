@@ -89,6 +89,7 @@ pub fn routes<S: Source>(
         .route("/requests/routes/{name}", detail(Subject::Route))
         .route("/requests/services/{name}", detail(Subject::Service))
         .route("/requests/limits/{name}", detail(Subject::Limit))
+        .route("/notices", get(notices::<S>))
         .route("/history/{*subject}", get(history::<S>))
         .route("/changes", get(changes::<S>))
         .route("/experiments", get(experiments::<S>))
@@ -126,22 +127,20 @@ async fn requests<S: Source>(
     subject: Subject,
     uri: Uri,
 ) -> Html<String> {
-    let question = FiguresQuestion {
-        with_routes: true,
-        top: MAX_KEYS as u32,
-        window_seconds: STEP.as_secs() as u32,
-        ..FiguresQuestion::default()
-    };
-    let figures = console
-        .figures
-        .or_make("", console.source.figures(question))
-        .await;
+    let figures = console.figures().await;
     let frame = console.frame;
     in_background(move || {
-        let content = View::new(&uri, frame.host).content(&subject, &figures);
+        let content = View::new(&uri, frame.host, &figures).content(&subject, &figures);
         frame.page(&subject.title(), "requests", "", content)
     })
     .await
+}
+
+/// Serves the notices about requests, which the first page of a fleet shows above its packet limits.
+async fn notices<S: Source>(State(console): Shared<S>) -> Html<String> {
+    let figures = console.figures().await;
+    let view = View::of_rates(console.frame.host);
+    in_background(move || Html(view.notices(&figures).into_string())).await
 }
 
 async fn history<S: Source>(State(console): Shared<S>, Path(subject): Path<String>) -> Response {
@@ -172,13 +171,13 @@ async fn changes<S: Source>(State(console): Shared<S>) -> Html<String> {
             .content(&console.source, console.frame.host)
             .await
     };
-    console.page("changes", console.changes_page.or_make("", make).await)
+    console.page("Changes", console.changes_page.or_make("", make).await)
 }
 
 async fn experiments<S: Source>(State(console): Shared<S>) -> Html<String> {
     let make = async { experiments::content(console.source.experiments().await) };
     console.page(
-        "experiments",
+        "Experiments",
         console.experiments_page.or_make("", make).await,
     )
 }
@@ -186,7 +185,7 @@ async fn experiments<S: Source>(State(console): Shared<S>) -> Html<String> {
 async fn bans<S: Source>(State(console): Shared<S>, uri: Uri) -> Html<String> {
     let filter = Filter::of(&uri);
     let make = async { bans::PAGE.content(console.source.bans(filter.clone()).await, &filter) };
-    console.page("bans", console.bans_page.or_make(&filter.0, make).await)
+    console.page("Bans", console.bans_page.or_make(&filter.0, make).await)
 }
 
 async fn customers<S: Source>(State(console): Shared<S>, uri: Uri) -> Html<String> {
@@ -194,14 +193,30 @@ async fn customers<S: Source>(State(console): Shared<S>, uri: Uri) -> Html<Strin
     let make =
         async { customers::PAGE.content(console.source.overrides(filter.clone()).await, &filter) };
     console.page(
-        "customers",
+        "Customers",
         console.customers_page.or_make(&filter.0, make).await,
     )
 }
 
-impl<S> Console<S> {
-    fn page(&self, view: &str, content: Arc<Markup>) -> Html<String> {
-        self.frame
-            .page(view, view, "", Arc::unwrap_or_clone(content))
+impl<S: Source> Console<S> {
+    async fn figures(&self) -> Arc<Result<Figures, String>> {
+        let question = FiguresQuestion {
+            with_routes: true,
+            top: MAX_KEYS as u32,
+            window_seconds: STEP.as_secs() as u32,
+            ..FiguresQuestion::default()
+        };
+        self.figures
+            .or_make("", self.source.figures(question))
+            .await
+    }
+
+    fn page(&self, title: &str, content: Arc<Markup>) -> Html<String> {
+        self.frame.page(
+            title,
+            &title.to_lowercase(),
+            "",
+            Arc::unwrap_or_clone(content),
+        )
     }
 }

@@ -11,6 +11,9 @@ use crate::query::{Filter, Listing};
 /// Maximum length of a text from elsewhere, in characters. The rest is left out.
 const MAX_TEXT_CHARS: usize = 200;
 
+/// The sign for 0, and for a number that does not exist.
+pub(crate) const NOTHING: &str = "–";
+
 /// The title of a column, and its explanation. The title of a column of numbers begins with `#`.
 pub(crate) type Column = (&'static str, &'static str);
 
@@ -35,6 +38,18 @@ pub(crate) fn bare_table(title: &str, columns: &[Column], rows: &[Markup]) -> Ma
             tbody { @for row in rows { tr { (row) } } }
         }
     }
+}
+
+/// Returns a cell with a number that is no rate. It has the class `tone` unless it is 0.
+pub(crate) fn number(number: u64, tone: &str) -> Markup {
+    html! {
+        @if number > 0 { td class={ "number " (tone) } { (grouped(number)) } } @else { (empty_cell()) }
+    }
+}
+
+/// Returns the cell for 0, which the cards on a phone leave out.
+pub(crate) fn empty_cell() -> Markup {
+    html! { td.number.zero { (NOTHING) } }
 }
 
 /// A page that has one table and a filter.

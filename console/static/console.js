@@ -2,7 +2,7 @@
 
 import { History } from "./history.js";
 import { List } from "./list.js";
-import { keepFresh } from "./refresh.js";
+import { followNotices, keepFresh } from "./refresh.js";
 import { views } from "./views.js";
 import { element, many, span, write } from "./text.js";
 
@@ -47,17 +47,17 @@ function strip() {
   const isBroken = head.broken > 0;
   const keeper = head.zookeeper;
   fact("promise", isBroken ? `broken for ${head.broken}` : !head.limits ? "–" : head.partial ? "kept here" : "kept",
-    head.limits ? many(head.limits, "limit", "limits") : "no limits", isBroken ? "bad" : head.limits && !head.partial ? "good" : "quiet");
-  fact("leader", head.leader || (keeper ? "none" : "not needed"), keeper ? `term ${head.term}` : "this host is alone",
+    head.limits ? many(head.limits, "packet limit", "packet limits") : "no packet limits", isBroken ? "bad" : head.limits && !head.partial ? "good" : "quiet");
+  fact("leader", head.leader || (keeper ? "none" : "not needed"), keeper ? `term ${head.term}` : "standalone node",
     head.leader || !keeper ? "" : "bad");
   fact("zookeeper", !keeper ? "not used" : keeper.connected ? "connected" : "lost",
-    keeper ? `for ${span(keeper.since)}` : "this host is alone", keeper && !keeper.connected ? "bad" : "");
+    keeper ? `for ${span(keeper.since)}` : "standalone node", keeper && !keeper.connected ? "bad" : "");
   const gone = head.members - head.live;
   const floor = head.onFloor ? many(head.onFloor, "on its floor", "on their floors") : "none on its floor";
   fact("members", head.members ? `${head.live} of ${head.members}` : "1",
     floor, gone > 0 || head.onFloor > 0 ? "warn" : "");
   const waits = head.pending ? `${head.pending} not yet there` : "everywhere";
-  fact("policy", head.policy ? `version ${head.policy}` : "none",
+  fact("policy", head.policy ? `revision ${head.policy}` : "none",
     head.trial !== null ? `on trial, ${head.trial} s left` : waits, head.trial !== null || head.pending ? "warn" : "");
   const here = `Rates and shares are those of ${head.node} alone.`;
   notice("notice", !head.partial ? "" : head.leader
@@ -144,7 +144,7 @@ function sorts() {
   if (!select || !list) return;
   list.columns.forEach((column, index) => {
     if (!column.order) return;
-    const option = element("option", "", `by ${column.title.toLowerCase().replace(/^by /, "")}`);
+    const option = element("option", "", `by ${column.title.toLowerCase()}`);
     option.value = index;
     select.append(option);
   });
@@ -201,6 +201,7 @@ if (view) {
   live();
   setInterval(live, 1000);
 }
+if (at("request-notices")) followNotices(at("request-notices"));
 if (at("figures")) {
   let charts = null;
   keepFresh(at("figures"), () => {

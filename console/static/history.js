@@ -9,17 +9,32 @@ const SETTLED_MS = 2300;
 // Maximum number of changes that are named below the charts. All are marked in them.
 const NAMED_MARKS = 6;
 
-// The lines that always have the same look, in the order of a legend.
+const DASHED = [5, 3];
+const DOTTED = [2, 2];
+
+// The looks of lines, in the order of a legend. Amber is traffic that a limit turns away, and red is a failure.
 const LOOKS = new Map(Object.entries({
   "2xx": { colour: "admitted" }, "3xx": { colour: "blue" }, "4xx": { colour: "violet" }, "5xx": { colour: "bad" },
-  failed: { colour: "pink" }, offered: { colour: "offered", fill: "offered-fill" }, admitted: { colour: "admitted", width: 2 },
-  refused: { colour: "warn" }, over_limit: { colour: "warn" }, dropped: { colour: "warn" }, undecided: { colour: "bad" },
-  abandoned: { colour: "offered" }, unknown: { colour: "quiet" }, would_refuse: { colour: "violet", label: "would refuse" },
-  refused_elsewhere: { colour: "blue", label: "by others" }, dropped_elsewhere: { colour: "blue", label: "by others" },
-  budget: { colour: "budget", dash: [4, 4], width: 1 }, errors: { colour: "bad" },
+  failed: { colour: "bad", dash: DASHED }, offered: { colour: "offered", fill: "offered-fill" }, admitted: { colour: "admitted", width: 2 },
+  refused: { colour: "warn" }, dropped: { colour: "warn" }, undecided: { colour: "bad", label: "refused without a count" },
+  abandoned: { colour: "offered" }, unknown: { colour: "offered", dash: DASHED },
+  would_refuse: { colour: "warn", dash: DASHED, label: "would refuse" },
+  refused_elsewhere: { colour: "blue", label: "refused by other limits" }, dropped_elsewhere: { colour: "blue", label: "by other limits" },
+  budget: { colour: "budget", dash: DASHED, width: 1 }, errors: { colour: "bad" },
   p50: { colour: "admitted" }, p99: { colour: "violet" },
+  over_limit: { colour: "warn" }, throttled: { colour: "warn", dash: DASHED },
+  no_credential: { colour: "blue" }, wrong_credential: { colour: "blue", dash: DASHED },
+  no_route: { colour: "violet" }, banned: { colour: "violet", dash: DASHED }, cancelled: { colour: "offered" },
+  unreachable: { colour: "bad", dash: DASHED }, timeout: { colour: "bad" }, broken: { colour: "bad", dash: DOTTED },
+  no_endpoint: { colour: "pink" }, no_connection: { colour: "pink", dash: DASHED }, unprocessed: { colour: "pink", dash: DOTTED },
 }));
-const COLOURS = ["blue", "violet", "pink", "bad", "offered", "admitted"];
+const COLOURS = ["warn", "blue", "violet", "offered", "budget"];
+
+// Returns the look of a line. It depends only on the name, so it is the same on every page.
+function look(name) {
+  const hash = [...name].reduce((sum, letter) => sum + letter.charCodeAt(0), 0);
+  return { label: name, ...LOOKS.get(name) ?? { colour: COLOURS[hash % COLOURS.length], dash: DOTTED } };
+}
 
 // Returns the history of a subject, or an object with `error`.
 export async function fetchHistory(subject) {
@@ -31,7 +46,8 @@ export async function fetchHistory(subject) {
   }
 }
 
-// One chart with its legend, which shows the values under the pointer, or else the latest ones.
+// One chart with its legend, which has values only under the pointer, beside their time. The latest step would contradict
+// the headline, which covers other seconds.
 class Figure {
   constructor(figure) {
     this.group = figure.dataset.group;
@@ -47,21 +63,20 @@ class Figure {
 
   show(times, lines, marks) {
     const names = [...new Set([...LOOKS.keys(), ...Object.keys(lines)])].filter((name) => lines[name]?.some((value) => value > 0));
-    const series = names.map((name, index) => ({ label: name, colour: COLOURS[index % COLOURS.length], ...LOOKS.get(name) }));
     this.chart.marks = marks.map(([time]) => time);
-    this.chart.update([times, ...names.map((name) => lines[name])], series);
+    this.chart.update([times, ...names.map((name) => lines[name])], names.map(look));
     write(this.notice, names.length ? "" : times.length ? "None so far." : "The first point follows in a few seconds.");
-    this.read(null);
+    this.read(this.chart.plot.cursor.idx ?? null);
   }
 
   read(index) {
     const [times, ...lines] = this.chart.data;
-    write(this.time, index === null || !times.length ? "" : clock(times[index]));
-    this.legend.replaceChildren(...this.chart.series.map(({ label, colour }, line) => {
-      const value = lines[line].at(index ?? -1) ?? null;
+    write(this.time, times[index] ? `at ${clock(times[index])}` : "");
+    this.legend.replaceChildren(...this.chart.series.map(({ label, colour, dash }, line) => {
+      const value = lines[line][index];
       const entry = element("span", "", `${label} `);
-      entry.prepend(element("i", `probe ${colour}`));
-      entry.append(element("b", "", value === null ? "–" : short(value)));
+      entry.prepend(element("i", `probe ${colour} ${dash === DASHED ? "dashed" : dash ? "dotted" : ""}`));
+      if (times[index]) entry.append(element("b", "", value ? short(value) : "–"));
       return entry;
     }));
   }

@@ -1,11 +1,12 @@
 // A list of any length that only creates the visible rows. The style sheet sets their height.
 
+import { meanings } from "./columns.js";
 import { element } from "./text.js";
 
 const BESIDE = 8;
 
 export class List {
-  // `columns`: { title, help, className, fill(cell, row), order(row) }, `open(row)`: the page that Enter opens.
+  // `columns`: { title, help, className, fill(cell, row), order(row), isOptional }, `open(row)`: the page that Enter opens.
   constructor(place, columns, { key, open, low = 0, none }) {
     this.place = place;
     this.columns = columns;
@@ -34,6 +35,7 @@ export class List {
     this.body.setAttribute("role", "rowgroup");
     this.empty = element("p", "quiet none", "");
     place.append(this.head, this.body, this.empty);
+    place.after(meanings([...this.head.children]));
     addEventListener("scroll", () => this.draw(), { passive: true });
     addEventListener("resize", () => this.measure());
     this.mark();
@@ -49,6 +51,8 @@ export class List {
 
   update(rows) {
     this.rows = rows;
+    // The style sheet hides the optional column until it has had a number.
+    if (this.columns.some((column) => column.isOptional && rows.some(column.order))) this.place.classList.add("complete");
     this.arrange(false);
     this.draw();
   }
@@ -62,8 +66,9 @@ export class List {
   }
 
   nextSort() {
+    const isHidden = (column) => column.isOptional && !this.place.classList.contains("complete");
     let index = this.sorted.column;
-    do index = (index + 1) % this.columns.length; while (!this.columns[index].order);
+    do index = (index + 1) % this.columns.length; while (!this.columns[index].order || isHidden(this.columns[index]));
     this.sort(index);
   }
 
@@ -144,6 +149,7 @@ export class List {
     for (const column of this.columns) {
       const cell = element("span", `cell ${column.className ?? ""}`);
       cell.setAttribute("role", "cell");
+      cell.dataset.label = column.title;
       node.append(cell);
     }
     this.body.append(node);

@@ -1,5 +1,6 @@
 // Keeps a page up to date that the server renders.
 
+import { labelTables } from "./columns.js";
 import { write } from "./text.js";
 
 // Rates are means of ten seconds, so a shorter pause would only cost the server more.
@@ -36,18 +37,33 @@ function addDates(main) {
   }
 }
 
-async function load() {
+// Returns the element with this id from a response, or null.
+async function load(url, id) {
   try {
-    const response = await fetch(location.href, { signal: AbortSignal.timeout(TIMEOUT_MS) });
+    const response = await fetch(url, { signal: AbortSignal.timeout(TIMEOUT_MS) });
     if (response.redirected || response.status === 401) location.assign("/login");
-    return new DOMParser().parseFromString(await response.text(), "text/html").getElementById("figures");
+    return new DOMParser().parseFromString(await response.text(), "text/html").getElementById(id);
   } catch {
     return null;
   }
 }
 
+// Refreshes the notices about requests on a page about packets. Without a response, the last ones stay.
+export async function followNotices(place) {
+  const fresh = !document.hidden && await load("/notices", place.id);
+  if (fresh) patch(place, fresh);
+  setTimeout(() => followNotices(place), SLOW_REFRESH_MS);
+}
+
 // Refreshes `main` while the page is visible, and calls `updated` after each change.
 export function keepFresh(main, updated) {
+  const form = main.querySelector("form");
+  // The server chooses between rates and totals only when the page opens, so numbers never change their meaning unasked.
+  const chosenUrl = () => {
+    const url = new URL(location);
+    if (form) url.search = new URLSearchParams([...new FormData(form)].filter(([, value]) => value));
+    return url;
+  };
   let timer = 0;
   const after = (pause) => {
     clearTimeout(timer);
@@ -62,24 +78,23 @@ export function keepFresh(main, updated) {
   async function refresh() {
     if (document.hidden) return;
     const own = timer;
-    const fresh = await load();
+    const fresh = await load(chosenUrl(), main.id);
     // The reader has changed the filter meanwhile.
     if (own !== timer) return;
     if (fresh) {
       addDates(fresh);
+      labelTables(fresh);
       patch(main, fresh);
     }
     show(Boolean(fresh));
   }
-  const form = main.querySelector("form");
   form?.addEventListener("submit", (event) => event.preventDefault());
   form?.addEventListener("input", () => {
-    const url = new URL(location);
-    url.search = new URLSearchParams([...new FormData(form)].filter(([, value]) => value));
-    history.replaceState(null, "", url);
+    history.replaceState(null, "", chosenUrl());
     after(TYPING_MS);
   });
   document.addEventListener("visibilitychange", () => after(0));
   addDates(main);
+  labelTables(main);
   show(true);
 }

@@ -12,16 +12,16 @@ const quietly = (number) => (number > 0 ? short(number) : "–");
 const HELP = {
   Limit: "The limit, with the unit of its numbers.",
   "Last minute": "The offered rate. The dotted line is the budget.",
-  Offered: "The traffic that matches the limit, per second: the sum of Admitted, Dropped and By others.",
+  Offered: "The traffic that matches the limit, per second: the sum of what is admitted and dropped.",
   Admitted: "The traffic that has passed, per second.",
   Dropped: "The traffic that this limit has dropped, per second.",
-  "By others": "The traffic that matches this limit, but that another limit has dropped, per second.",
+  "Dropped by other limits": "The traffic that matches this limit, but that another limit has dropped, per second.",
   Budget: "The rate that the limit allows: in all, or for each key.",
   Pressure: "The offered rate as a part of the budget or the share. A keyed limit has one for each key.",
   State: "The most urgent fact about this row.",
   Node: "The member of the fleet.",
   "Last report": "The time since the leader has received a report from it.",
-  Policy: "The version of the limits file that it enforces.",
+  "Packet limits file": "The revision of the packet limits file that it enforces.",
   Share: "The rate that the node may admit.",
   Floor: "The share that needs no lease.",
   "Lease left": "The time for which the share lasts unless the leader renews it.",
@@ -31,12 +31,16 @@ const HELP = {
 };
 const explained = (columns) => columns.map((column) => ({ ...column, help: HELP[column.title] }));
 
-const number = (title, of, isBad) => ({
+// Returns the classes of a rate. It has its unit and its `tone` unless it is 0.
+const rateLook = (rate, tone = "") => (rate > 0 ? `rate ${tone}` : "zero");
+
+const number = (title, of, tone, name = title.toLowerCase()) => ({
   title,
-  className: `number ${title.toLowerCase()}`,
+  className: `number ${name}`,
   order: of,
-  fill: (cell, row) => write(cell, quietly(of(row)), `cell number ${title.toLowerCase()} ${isBad && of(row) > 0 ? "bad" : ""}`),
+  fill: (cell, row) => write(cell, quietly(of(row)), `cell number ${name} ${rateLook(of(row), tone)}`),
 });
+const byOthers = (of) => ({ ...number("Dropped by other limits", of, "", "others"), isOptional: true });
 
 // Draws a bar with the demand as a part of the budget. `of` is null for a keyed limit. A block has no budget.
 function bar(cell, of, isOver, isBlock) {
@@ -87,10 +91,11 @@ const limitColumns = [
     fill: (cell, row) => sparkline(cell, row.points, row.length, row.fixed[6] ? 0 : row.fixed[4]) },
   number("Offered", ({ moving }) => moving[0]),
   number("Admitted", ({ moving }) => moving[1]),
-  number("Dropped", ({ moving }) => moving[2], true),
-  number("By others", ({ moving }) => moving[7]),
+  number("Dropped", ({ moving }) => moving[2], "warn"),
+  byOthers(({ moving }) => moving[7]),
   { title: "Budget", className: "number budget", order: ({ fixed }) => fixed[4],
-    fill: (cell, { fixed }) => write(cell, fixed[7] ? "block" : fixed[6] ? `${short(fixed[4])}/key` : short(fixed[4])) },
+    fill: (cell, { fixed }) => write(cell, fixed[7] ? "block" : fixed[6] ? `${short(fixed[4])}/key` : short(fixed[4]),
+      `cell number budget ${fixed[6] || fixed[7] ? "" : "rate"}`) },
   { title: "Pressure", className: "use", order: pressure,
     fill: (cell, row) => bar(cell, row.fixed[6] ? null : part(row.moving[0], row.fixed[4]), row.moving[2] > 0, row.fixed[7]) },
   { title: "State", className: "state",
@@ -149,10 +154,10 @@ const nodeColumns = [
     fill: (cell, { fixed }) => named(cell, fixed[0], fixed[1]) },
   { title: "State", className: "state", order: (row) => RANKS[nodeState(row)[1]],
     fill: (cell, row) => { const [text, look] = nodeState(row); write(cell, text, `cell state ${look}`); } },
-  { title: "Last report", className: "number", order: ({ moving }) => moving[4] ?? Infinity,
+  { title: "Last report", className: "number report", order: ({ moving }) => moving[4] ?? Infinity,
     fill: (cell, { moving }) => write(cell, moving[4] === null ? "never" : moving[4] < 1 ? "< 1 s" : `${span(moving[4])}`) },
-  { title: "Policy", className: "number", order: ({ moving }) => moving[3],
-    fill: (cell, { moving }) => write(cell, moving[3] ? String(moving[3]) : "–") },
+  { title: "Packet limits file", className: "number revision", order: ({ moving }) => moving[3],
+    fill: (cell, { moving }) => write(cell, moving[3] ? `revision ${moving[3]}` : "–") },
 ];
 
 const rowsOf = ({ fixed, moving }) => fixed.map((part, index) => ({ fixed: part, moving: moving[index] }));
@@ -162,7 +167,7 @@ function nodes(_, state) {
     columns: explained(nodeColumns),
     // Members that are not running come first.
     low: 1,
-    none: "This host is alone: there is no fleet.",
+    none: "This is a standalone node: there is no fleet.",
     key: ({ fixed }) => fixed[0],
     open: ({ fixed }) => `/nodes/${encodeURIComponent(fixed[0])}`,
     update() {
@@ -184,12 +189,12 @@ function lease({ moving: [, , , , left, onFloor, isLive] }) {
 const shareColumns = (first) => explained([
   first,
   { title: "Share", className: "number share", order: ({ moving }) => moving[0],
-    fill: (cell, { fixed, moving }) => write(cell, fixed[6] ? "block" : quietly(moving[0])) },
+    fill: (cell, { fixed, moving }) => write(cell, fixed[6] ? "block" : quietly(moving[0]), `cell number share ${fixed[6] ? "" : rateLook(moving[0])}`) },
   number("Floor", ({ fixed }) => fixed[4]),
   number("Offered", ({ moving }) => moving[1]),
   number("Admitted", ({ moving }) => moving[2]),
-  number("Dropped", ({ moving }) => moving[3], true),
-  number("By others", ({ moving }) => moving[8]),
+  number("Dropped", ({ moving }) => moving[3], "warn"),
+  byOthers(({ moving }) => moving[8]),
   { title: "Pressure", className: "use", order: ({ moving }) => part(moving[1], moving[0]),
     fill: (cell, row) => bar(cell, row.fixed[5] ? null : part(row.moving[1], row.moving[0]), row.moving[3] > 0, row.fixed[6]) },
   { title: "Lease left", className: "state number", order: ({ moving }) => moving[4] ?? Infinity,
@@ -207,8 +212,8 @@ function continued(times, lines, marks, state) {
   const line = (name, live) => [...earlier.map((_, index) => lines[name]?.[index] ?? 0), ...state.past.map(live)];
   const all = [...earlier, ...state.past.map(([time]) => time)];
   const fixed = state.tables.limits?.fixed[0];
-  // The budget of an earlier version may have been another.
-  const [changed] = marks.findLast(([, text]) => text.startsWith("limits file")) ?? [0];
+  // The budget of an earlier revision may have been another.
+  const [changed] = marks.findLast(([, text]) => text.startsWith("packet limits file")) ?? [0];
   return [all, {
     offered: line("offered", (point) => point[1]),
     admitted: line("admitted", (point) => point[2]),
@@ -232,6 +237,7 @@ function limit(name, state) {
   const host = new Chart(at("host-chart"), [{ label: "offered", colour: "offered", fill: "offered-fill", stepped: true }],
     { isClock: false });
   const look = () => past(name, host);
+  let hasOthers = false;
   look();
   setInterval(look, 10_000);
   return {
@@ -258,13 +264,15 @@ function limit(name, state) {
       const unit = UNITS[row.fixed[1]];
       write(at("fleet-unit"), unit);
       write(at("host-unit"), `${unit} offered`);
+      const rate = (number, tone = "") => (number > 0 ? [amount(number, row.fixed[1]), tone] : [["–", ""], "zero"]);
+      hasOthers ||= row.moving[7] > 0;
       numbers([
-        [row.fixed[6] ? "budget of each key" : "budget", row.fixed[7] ? ["block", ""] : amount(row.fixed[4], row.fixed[1]), ""],
-        ["offered", amount(offered, row.fixed[1]), ""],
-        ["admitted", amount(admitted, row.fixed[1]), ""],
-        ["dropped", dropped > 0 ? amount(dropped, row.fixed[1]) : ["–", ""], dropped > 0 ? "bad" : ""],
-        ["dropped by others", row.moving[7] > 0 ? amount(row.moving[7], row.fixed[1]) : ["–", ""], ""],
-        ["promise", [isKept ? "kept" : "broken", ""], isKept ? "good" : "bad"],
+        [row.fixed[6] ? "Budget of each key" : "Budget", ...row.fixed[7] ? [["block", ""], ""] : rate(row.fixed[4])],
+        ["Offered", ...rate(offered)],
+        ["Admitted", ...rate(admitted)],
+        ["Dropped", ...rate(dropped, "warn")],
+        ...hasOthers ? [["Dropped by other limits", ...rate(row.moving[7])]] : [],
+        ["Promise", [isKept ? "kept" : "broken", ""], isKept ? "good" : "bad"],
       ]);
       const rows = rowsOf(state.tables.shares);
       this.list.update(rows);
@@ -292,10 +300,16 @@ function numbers(facts) {
   });
 }
 
+// The classes of the columns that are no plain rates.
+const CELL_LOOKS = { Dropped: "rate warn", "Dropped packets": "warn" };
+
 function table(place, titles, rows, nothing) {
   const cells = (tag, texts) => {
     const row = element("tr");
-    texts.forEach((text, index) => row.append(element(tag, index ? "number" : "", text)));
+    texts.forEach((text, index) => {
+      const look = tag === "th" ? "" : text === "–" ? "zero" : CELL_LOOKS[titles[index]] ?? "rate";
+      row.append(element(tag, index ? `number ${look}` : "", text));
+    });
     return row;
   };
   if (!rows.length) return place.replaceChildren(cells("td", [nothing]));
@@ -308,7 +322,7 @@ function table(place, titles, rows, nothing) {
 
 const REASONS = {
   over_limit: "over the limit", closed: "closed", contended: "contended",
-  refused_elsewhere: "refused by another limit", would_drop: "would be dropped",
+  refused_elsewhere: "by other limits", would_drop: "would be dropped",
 };
 
 // The last minutes on the host that serves this page.

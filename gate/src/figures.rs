@@ -8,7 +8,7 @@ use std::{
 
 use tokio::time::{interval, sleep};
 use weir_admission::LimitFigures;
-use weir_model::requests::{RequestLimit, Requests};
+use weir_model::requests::{Allowance, RequestLimit, Requests};
 use weir_proto::gate::v1::FiguresQuestion;
 use weir_proxy::{EndpointSnapshot, Gateway, RouteSnapshot, throttle};
 use weir_system::{in_background, unix_time};
@@ -230,6 +230,7 @@ fn limit(declared: &RequestLimit, counted: &LimitFigures) -> Limit {
         promise: promise.to_owned(),
         per: declared.per.iter().map(ToString::to_string).collect(),
         allows: declared.describe(declared.allowance),
+        is_rate: matches!(declared.allowance, Allowance::Rate { .. }),
         notes: declared.notes(),
         admitted: Count::of(counted.admitted + counted.delayed),
         refused: Count::of(counted.refused),

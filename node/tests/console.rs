@@ -146,6 +146,7 @@ async fn pages_need_the_token_or_a_session() {
         "/events/limits/dns-0000",
         "/past/dns-0000",
         "/history/all",
+        "/notices",
     ] {
         for more in ["", "Cookie: weir-session=", "Authorization: Bearer correct"] {
             assert!(

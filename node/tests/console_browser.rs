@@ -121,7 +121,7 @@ async fn limits_can_be_used_with_the_keyboard() {
             "term 9",
             "connected",
             "99 of 100",
-            "version 12",
+            "revision 12",
         ] {
             assert!(text.contains(part), "{part} in {text}");
         }
@@ -213,6 +213,46 @@ async fn the_page_about_requests_adds_up_all_gates_and_follows_them() {
 }
 
 #[tokio::test]
+async fn packets_and_requests_look_alike() {
+    let served = serve(FLEET, None, OFTEN).await;
+    in_browser(move |browser| {
+        browser.looks(1440, 900, "light");
+        let base = format!("http://{}", served.address);
+        let style = |selector: &str, more: &str| {
+            format!("getComputedStyle(document.querySelector('{selector}'){more})")
+        };
+        let looks = [
+            ("/", ".dropped.rate"),
+            ("/requests", "[data-label=Refused].rate"),
+        ]
+        .map(|(path, cell)| {
+            browser.open(&format!("{base}{path}"));
+            browser.until(&format!("document.querySelector('{cell}')"));
+            assert_eq!(
+                browser.value("document.querySelector('.number.zero').textContent"),
+                "–"
+            );
+            assert_eq!(
+                browser.value(&(style(cell, ", '::after'") + ".content")),
+                "\"/s\""
+            );
+            browser.value(&(style(cell, "") + ".color"))
+        });
+        assert_eq!(looks[0], looks[1], "the colour of drops and of refusals");
+        for path in ["/requests", "/limits/dns-0000"] {
+            browser.open(&format!("{base}{path}"));
+            browser.until("document.querySelector('.numbers small + b')");
+        }
+        browser.until("document.querySelector('.lines .budget.dashed')");
+        let [offered, budget] = [".lines .offered", ".lines .budget"]
+            .map(|line| browser.value(&(style(line, "") + ".color")));
+        assert_ne!(offered, budget);
+        assert_well(browser, &served);
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn the_page_about_experiments_shows_effects_and_guards() {
     let served = serve(FLEET, None, OFTEN).await;
     in_browser(move |browser| {
@@ -290,7 +330,8 @@ async fn the_console_works_on_a_phone() {
     in_browser(move |browser| {
         browser.looks(390, 844, "light");
         browser.open(&format!("http://{}/", served.address));
-        browser.until(MANY_ROWS);
+        browser.shows("2 of 4 gates are ready.");
+        browser.until(&format!("{ROWS} > 5"));
         browser.until(&updates(62));
         assert_eq!(browser.value(RUNS_OVER), false);
         browser.picture("phone-limits");

@@ -26,13 +26,14 @@ const BETWEEN_QUESTIONS: Duration = Duration::from_millis(20);
 pub struct Row(pub BTreeMap<String, String>);
 
 impl Row {
-    /// Returns the number in a cell such as `1,250` or `4.00 %`.
+    /// Returns the number in a cell such as `1,250` or `4.00 %`. A dash is 0.
     pub fn number(&self, column: &str) -> f64 {
         let number = self.0[column]
             .split(' ')
             .next()
             .unwrap()
             .replace(',', "")
+            .replace('–', "0")
             .parse();
         number.unwrap_or_else(|_| panic!("no number for {column} in {self:?}"))
     }
@@ -226,6 +227,21 @@ impl Browser {
             .into_iter()
             .map(Row)
             .collect()
+    }
+
+    /// Points at the last step of a chart, and returns the text of the first value in its legend.
+    pub fn read_chart(&mut self, group: &str) -> String {
+        let part =
+            |selector: &str| format!("document.querySelector('[data-group={group}] {selector}')");
+        self.until(&part(".lines span"));
+        let event = self.value(&format!(
+            "(({{ right, top }}) => ({{ type: 'mouseMoved', x: right - 2, y: top + 9 }}))({}.getBoundingClientRect())",
+            part(".u-over")
+        ));
+        self.does("Input.dispatchMouseEvent", event);
+        self.until(&part(".lines b"));
+        let text = self.value(&format!("{}.textContent", part(".lines b")));
+        text.as_str().unwrap().to_owned()
     }
 
     /// Waits until the page shows a text.

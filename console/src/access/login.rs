@@ -64,7 +64,7 @@ pub(crate) async fn require_session(
 
 /// Returns true if `path` is a page for people, rather than data for a script.
 fn is_page(path: &str) -> bool {
-    !["/events", "/past", "/history"]
+    !["/events", "/past", "/history", "/notices"]
         .iter()
         .any(|data| path.starts_with(data))
 }
@@ -99,12 +99,12 @@ fn page(host: Host, is_wrong: bool) -> impl IntoResponse {
         main.login {
             form method="post" action="/login" enctype="text/plain" {
                 h1 { "Log in" }
-                label for="token" { "Token" }
+                label for="token" { "Access token" }
                 // This field helps password managers. It has no name, so it is not submitted.
                 input value="weir" autocomplete="username" hidden;
                 input #token name="token" type="password" autocomplete="current-password" required autofocus;
                 @if is_wrong {
-                    p.bad role="alert" { "This is not the token of this " (kind) "." }
+                    p.bad role="alert" { "This is not the access token of this " (kind) "." }
                 }
                 button { "Log in" }
                 p.quiet { "The first line of the file that " code { (table) " token_file" } " names." }
@@ -115,7 +115,7 @@ fn page(host: Host, is_wrong: bool) -> impl IntoResponse {
         host,
         has_session: false,
     }
-    .page("log in", "login", "", content)
+    .page("Log in", "login", "", content)
 }
 
 /// Handles the submitted form.

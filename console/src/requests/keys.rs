@@ -14,6 +14,8 @@ use crate::table::{Column, bare_table, name};
 pub(crate) const MAX_KEYS: usize = 25;
 /// The number on the page of all requests.
 pub(super) const KEYS_OF_ALL_LIMITS: usize = 10;
+/// The part of its burst from which a client is near a rate. Regular clients use less all the time.
+const NEAR_A_RATE: f64 = 0.5;
 
 const KEY: Column = (
     "Client",
@@ -27,7 +29,10 @@ const REFUSED: [Column; 4] = [
         "#Refusals",
         "Refusals in the last one to two minutes. Among hundreds of refused clients, the number may be too low.",
     ),
-    ("#Part", "The part of all refusals in this table."),
+    (
+        "#Of all refusals",
+        "The client's part of all refusals in this table.",
+    ),
 ];
 const NEAREST: [Column; 4] = [
     KEY,
@@ -36,7 +41,10 @@ const NEAREST: [Column; 4] = [
         "#Used",
         "The client's highest count in the last one to two minutes, and its burst, quota or slots.",
     ),
-    ("#Part", "The used part. Clients below 10 % are not listed."),
+    (
+        "#Of its limit",
+        "The used part. Clients are listed from half of a burst, and from 10 % of a quota or of slots.",
+    ),
 ];
 
 /// A limit's name, the limit, and its keys.
@@ -66,7 +74,7 @@ impl View {
             @if !limits.is_empty() {
                 div.clients {
                     (section("Most refused", &REFUSED, self.refused(&limits, most), "No client was over its limit."))
-                    (section("Nearest to a limit", &NEAREST, self.nearest(&limits, most), "No other client has used 10 % of a limit."))
+                    (section("Nearest to a limit", &NEAREST, self.nearest(&limits, most), "No other client is near a limit."))
                 }
             }
         }
@@ -86,7 +94,8 @@ impl View {
         keys.sort_by_key(|(_, one)| std::cmp::Reverse(one.refusals));
         keys.truncate(most);
         let rest = all.saturating_sub(keys.iter().map(|(_, one)| one.refusals).sum());
-        let rest = (rest > 0).then(|| html! { td.quiet { "all others" } td {} (numbers(rest)) });
+        let rest =
+            (rest > 0).then(|| html! { td.name.quiet { "all others" } td {} (numbers(rest)) });
         let rows = keys
             .iter()
             .map(|(limit, one)| html! { (self.names(&one.key, limit)) (numbers(one.refusals)) });
@@ -100,6 +109,7 @@ impl View {
                 .flat_map(|limit| limit.2.nearest.iter().map(move |one| (limit, one))),
         );
         keys.retain(|(limit, one)| self.filter.matches(&[limit.0, &one.key]));
+        keys.retain(|(limit, one)| !limit.1.is_rate || one.part() >= NEAR_A_RATE);
         keys.sort_by(|a, b| b.1.part().total_cmp(&a.1.part()));
         let rows = keys.iter().take(most).map(|(limit, one)| {
             html! {

@@ -31,14 +31,14 @@ const DECISIONS: [(Column, &str); 5] = [
     ),
     (
         (
-            "#Undecided",
-            "Requests refused without a count, for lack of an owner, a disk, or room for their key.",
+            "#Refused without a count",
+            "Requests that the limit could not count, for lack of an owner, a disk, or room for their key.",
         ),
         "bad",
     ),
     (
         (
-            "#By others",
+            "#Refused by other limits",
             "Requests within this limit that another limit refused, so that this one was not charged.",
         ),
         "",
@@ -64,7 +64,13 @@ impl View {
                 "The requests and calls that the limit has checked: the sum of the following columns.",
             ),
         ];
-        columns.extend(DECISIONS.map(|(column, _)| column));
+        let limits = Vec::from_iter(limits.filter(|(name, _)| self.filter.matches(&[name])));
+        let shown = Vec::from_iter((0..DECISIONS.len()).filter(|&at| {
+            limits
+                .iter()
+                .any(|(_, limit)| limit.decisions()[at].1.total > 0)
+        }));
+        columns.extend(shown.iter().map(|&at| DECISIONS[at].0));
         let row = |(entry, limit): (&String, &Limit)| {
             html! {
                 td.name {
@@ -78,21 +84,21 @@ impl View {
                     @for note in &limit.notes { " " span.tag { (note) } }
                 }
                 (self.cell(limit.offered(), "sum"))
-                @for ((_, count), (_, tone)) in limit.decisions().into_iter().zip(DECISIONS) { (self.cell(count, tone)) }
+                @for &at in &shown { (self.cell(limit.decisions()[at].1, DECISIONS[at].1)) }
             }
         };
         let rows = ranked(
-            limits.filter(|(name, _)| self.filter.matches(&[name])),
+            limits.into_iter(),
             |(_, limit)| {
                 [limit.undecided, limit.refused, limit.offered()].map(|count| self.amount(count))
             },
             row,
         );
-        table("Limits", &columns, &rows)
+        table("Request limits", &columns, &rows)
     }
 
     pub(super) fn actions(&self, figures: &Figures) -> Markup {
-        let columns = [
+        let mut columns = vec![
             ("Action", "The action that applications ask about."),
             ("Limits", "The limits that count its calls."),
             (
@@ -100,12 +106,14 @@ impl View {
                 "All calls that take from it: the sum of the following columns.",
             ),
             ("#Allowed", "Calls that all limits allowed."),
-            ("#Refused", "Calls that were refused."),
-            (
-                "#Invalid",
-                "Calls that got an error, for example for a missing field.",
-            ),
         ];
+        let has_refused = figures.actions.values().any(|one| one.refused.total > 0);
+        let has_invalid = figures.actions.values().any(|one| one.invalid.total > 0);
+        columns.extend(has_refused.then_some(("#Refused", "Calls that were refused.")));
+        columns.extend(has_invalid.then_some((
+            "#Invalid",
+            "Calls that got an error, for example for a missing field.",
+        )));
         let calls = |action: &Action| Count::sum([action.allowed, action.refused, action.invalid]);
         let row = |(entry, action): (&String, &Action)| {
             html! {
@@ -113,8 +121,8 @@ impl View {
                 td.quiet { @if action.limits.is_empty() { "none" } (name(&action.limits.join(", "))) }
                 (self.cell(calls(action), "sum"))
                 (self.cell(action.allowed, ""))
-                (self.cell(action.refused, "warn"))
-                (self.cell(action.invalid, "bad"))
+                @if has_refused { (self.cell(action.refused, "warn")) }
+                @if has_invalid { (self.cell(action.invalid, "bad")) }
             }
         };
         let actions = figures

@@ -2,8 +2,11 @@
 
 mod keys;
 mod limits;
+mod notices;
 mod pages;
 mod servers;
+#[cfg(test)]
+mod tests;
 mod traffic;
 mod view;
 

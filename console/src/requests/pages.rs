@@ -35,7 +35,7 @@ impl Subject {
             Self::Route(name) if name == NO_ROUTE => "Requests without a route".to_owned(),
             Self::Route(name) => format!("Route {}", text(name)),
             Self::Service(name) => format!("Service {}", text(name)),
-            Self::Limit(name) => format!("Limit {}", text(name)),
+            Self::Limit(name) => format!("Request limit {}", text(name)),
         }
     }
 }
@@ -67,37 +67,15 @@ impl View {
         }
     }
 
-    fn gaps(&self, figures: &Figures) -> Markup {
-        let problems = Vec::from_iter(
-            figures
-                .gates
-                .iter()
-                .filter_map(|gate| gate.problem.as_ref()),
-        );
-        let all = figures.gates.len();
-        html! {
-            (crate::rejected::notices(&figures.gates))
-            @match (self.host, &problems[..]) {
-                (_, []) => {},
-                (Host::Gate, [problem, ..]) => p.notice.bad { "The gate is not ready: " (text(problem)) "." },
-                (Host::Node, _) => p.notice.bad {
-                    a href="/requests#gates" { (all - problems.len()) " of " (all) " gates are ready." }
-                },
-            }
-            @if figures.lacks_keys() { p.notice { "A host has an older release. Its clients, statuses and latencies are missing." } }
-            @if figures.gates_left_out > 0 { p.notice { (figures.gates_left_out) " more gates are not in these sums." } }
-        }
-    }
-
     fn overview(&self, figures: &Figures) -> Markup {
         html! {
             @if !figures.routes.is_empty() {
                 (self.headlines(&figures.all_routes()))
-                div { (self.failing_routes(figures)) }
+                div { (self.failures(figures)) }
                 (charts("all", TRAFFIC))
             }
-            div { (self.keys(figures.limits.iter().filter(|(_, limit)| !limit.is_shadow), KEYS_OF_ALL_LIMITS)) }
             div { (self.routes(figures.routes.iter())) }
+            div { (self.keys(figures.limits.iter().filter(|(_, limit)| !limit.is_shadow), KEYS_OF_ALL_LIMITS)) }
             div { (self.limits(figures.limits.iter())) }
             div { (self.actions(figures)) }
             div { (self.services(figures)) }
@@ -146,55 +124,5 @@ fn charts(subject: &str, charts: &[Chart]) -> Markup {
                 figure data-group=(group) { figcaption { (title) span.quiet { (unit) } } }
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use weir_traffic::figures::{Action, Count, Gate, Route};
-
-    use super::*;
-    use crate::query::MAX_ROWS;
-
-    #[test]
-    fn texts_of_gates_are_escaped_and_tables_are_bounded() {
-        let hostile = "<script>\u{202e}alert(1)</script>".repeat(300);
-        let route = |number: usize| {
-            let forwarded = Count {
-                total: 1,
-                rate: number as f64,
-            };
-            (
-                format!("route-{number}"),
-                Route {
-                    matches: hostile.clone(),
-                    forwarded,
-                    ..Route::default()
-                },
-            )
-        };
-        let figures = Ok(Figures {
-            gates: vec![Gate {
-                problem: Some(hostile.clone()),
-                ..Gate::default()
-            }],
-            actions: [(hostile.clone(), Action::default())].into(),
-            routes: (0..=MAX_ROWS).map(route).collect(),
-            ..Figures::default()
-        });
-        let page = |url: &str| {
-            View::new(&url.parse().unwrap(), Host::Node)
-                .content(&Subject::All, &figures)
-                .into_string()
-        };
-        let all = page("/");
-        assert!(
-            all.contains("&lt;script&gt;\\u{202e}")
-                && !all.contains("<script")
-                && !all.contains('\u{202e}')
-        );
-        assert!(all.contains("route-50<") && !all.contains("route-0<"));
-        assert!(all.contains("50 of 51") && all.contains("Actions") && all.len() < 100_000);
-        assert!(page("/?q=+Route-0").contains("route-0<"));
     }
 }

@@ -4,36 +4,44 @@ use maud::{Markup, html};
 use weir_traffic::figures::{Endpoint, Figures, Gate, Service};
 
 use super::view::{View, ranked};
-use crate::table::{name, table, text};
+use crate::table::{Column, empty_cell, name, number, table, text};
 
-/// Maximum number of endpoints in the row of a service. Unhealthy ones come first.
+/// Maximum number of endpoints in the row of a service. Those that fail or are out come first.
 const MAX_ENDPOINTS: usize = 12;
+
+const THROTTLE: [Column; 3] = [
+    (
+        "#Slots",
+        "The number of requests at once: the service's fixed slots, or what the throttle has found it to take.",
+    ),
+    ("#Waiting", "The requests that wait for the throttle."),
+    (
+        "Throttle",
+        "Under overload, the throttle refuses the lowest priorities first.",
+    ),
+];
 
 impl View {
     pub(super) fn endpoints<'a>(
         &self,
         services: impl Iterator<Item = (&'a String, &'a Service)>,
     ) -> Markup {
-        let columns = [
+        let mut columns = vec![
             (
                 "Service",
-                "The service. Those with an endpoint that is out come first.",
+                "The service. Those with an endpoint that fails or is out come first.",
             ),
             (
                 "Endpoints",
-                "An endpoint is out after failed requests or health checks.",
+                "An endpoint is out after failed requests or health checks. Failed requests take at most half of them out.",
             ),
             ("#In flight", "The requests that its endpoints have now."),
-            (
-                "#Slots",
-                "The number of requests at once: the service's fixed slots, or what the throttle has found it to take.",
-            ),
-            ("#Queue", "The requests that wait for the throttle."),
-            (
-                "Throttle",
-                "Under overload, the throttle refuses the lowest priorities first.",
-            ),
         ];
+        let services = Vec::from_iter(services.filter(|(name, _)| self.filter.matches(&[name])));
+        let has_throttle = services.iter().any(|(_, one)| one.throttle.is_some());
+        if has_throttle {
+            columns.extend(THROTTLE);
+        }
         let sum = |service: &Service, of: fn(&Endpoint) -> u64| {
             service
                 .endpoints
@@ -45,12 +53,12 @@ impl View {
             html! {
                 td.name { (self.link("services", entry)) }
                 td { (endpoints(service)) }
-                td.number { (sum(service, |one| one.in_flight)) }
+                (number(sum(service, |one| one.in_flight), ""))
                 @match &service.throttle {
-                    None => { td.number.quiet { "–" } td.number.quiet { "–" } td.quiet { "off" } },
+                    None => @if has_throttle { (empty_cell()) (empty_cell()) td.zero { "off" } },
                     Some(throttle) => {
-                        td.number { (throttle.limit) }
-                        td.number.warn[throttle.queued > 0] { (throttle.queued) }
+                        (number(throttle.limit, ""))
+                        (number(throttle.queued, "warn"))
                         @match &throttle.refusing {
                             Some(priority) => td.warn { "level " (throttle.level) ": refuses up to " (priority) },
                             None => td.good { "no overload" },
@@ -59,13 +67,17 @@ impl View {
                 }
             }
         };
-        let services = services.filter(|(name, _)| self.filter.matches(&[name]));
         table(
             "Endpoints",
             &columns,
             &ranked(
-                services,
-                |(_, service)| sum(service, |one| one.unhealthy_at),
+                services.into_iter(),
+                |(_, service)| {
+                    [
+                        sum(service, |one| one.failing_at),
+                        sum(service, |one| one.unhealthy_at),
+                    ]
+                },
                 row,
             ),
         )
@@ -76,8 +88,8 @@ impl View {
             ("Host", "The host of the gate."),
             ("State", "A gate that is not ready should get no requests."),
             (
-                "#Version",
-                "The version of the requests file that it enforces.",
+                "#Requests file",
+                "The revision of the requests file that it enforces.",
             ),
             ("#Partitions", "The 256ths of all keys that it counts."),
             ("#Backups", "The partitions of which it has a copy."),
@@ -86,7 +98,7 @@ impl View {
                 "The requests that got a response from a service, or a route's fixed one.",
             ),
             (
-                "#Others",
+                "#Refused or failed",
                 "The requests that were refused, failed or abandoned.",
             ),
         ];
@@ -97,9 +109,9 @@ impl View {
                     Some(problem) => td.bad { (text(problem)) },
                     None => td.good { "ready" },
                 }
-                td.number { (gate.version) }
-                td.number { (gate.partitions) }
-                td.number { (gate.backups) }
+                @if gate.version > 0 { td.number { "revision " (gate.version) } } @else { (empty_cell()) }
+                (number(gate.partitions.into(), ""))
+                (number(gate.backups.into(), ""))
                 (self.cell(gate.forwarded, ""))
                 (self.cell(gate.refused, "warn"))
             }
@@ -118,18 +130,34 @@ impl View {
 
 fn endpoints(service: &Service) -> Markup {
     let mut all: Vec<(&String, &Endpoint)> = service.endpoints.iter().collect();
-    all.sort_by_key(|(_, endpoint)| endpoint.unhealthy_at == 0);
+    all.sort_by_key(|(_, endpoint)| (endpoint.failing_at == 0, endpoint.unhealthy_at == 0));
     html! {
         @if all.is_empty() { span.bad { "none" } }
-        @for (address, endpoint) in all.iter().take(MAX_ENDPOINTS) {
-            @match (endpoint.healthy_at, endpoint.unhealthy_at) {
-                (_, 0) => span.tag { (name(address)) },
-                (0, _) => span.tag.bad { (name(address)) " is out" },
-                (healthy, out) => span.tag.warn {
-                    (name(address)) " is out at " (out) " of " (healthy.saturating_add(out)) " gates"
-                },
+        @for (address, one) in all.iter().take(MAX_ENDPOINTS) { (endpoint(address, one)) }
+        @if all.len() > MAX_ENDPOINTS { span.quiet { "and " (all.len() - MAX_ENDPOINTS) " more" } }
+    }
+}
+
+fn endpoint(address: &str, endpoint: &Endpoint) -> Markup {
+    let Endpoint {
+        healthy_at,
+        unhealthy_at,
+        failing_at,
+        ..
+    } = *endpoint;
+    let gates = healthy_at.saturating_add(unhealthy_at);
+    let at = |count: u64| html! { @if count < gates { " at " (count) " of " (gates) " gates" } };
+    let cause = html! { @if let Some(cause) = &endpoint.failure { ": " (text(cause)) } };
+    let is_bad = failing_at > 0 || healthy_at == 0;
+    html! {
+        span.tag.endpoint.bad[is_bad].warn[!is_bad && unhealthy_at > 0] {
+            (name(address))
+            @if failing_at > 0 {
+                " is failing" (at(failing_at)) (cause) ", still in use"
+                @if unhealthy_at > 0 { "; out" (at(unhealthy_at)) }
+            } @else if unhealthy_at > 0 {
+                " is out" (at(unhealthy_at)) (cause)
             }
         }
-        @if all.len() > MAX_ENDPOINTS { span.quiet { "and " (all.len() - MAX_ENDPOINTS) " more" } }
     }
 }

@@ -8,10 +8,7 @@ use weir_traffic::{
 };
 
 use super::view::{View, ranked};
-use crate::table::{Column, name, table};
-
-/// Maximum number of failing routes in the notice. The table has the others.
-const MAX_NAMED_FAILURES: usize = 3;
+use crate::table::{Column, NOTHING, empty_cell, name, table};
 
 const ERRORS: Column = (
     "#Errors",
@@ -19,7 +16,7 @@ const ERRORS: Column = (
 );
 const REQUESTS: Column = (
     "#Requests",
-    "All requests: the sum of the columns from 2xx to the one before p50.",
+    "All requests: the sum of the statuses, and of those that failed, were refused or were abandoned.",
 );
 const PERCENTILES: [(Column, f64); 2] = [
     (
@@ -38,7 +35,7 @@ const PERCENTILES: [(Column, f64); 2] = [
     ),
 ];
 const TROUBLE: Column = (
-    "Since the start",
+    "Reasons since the start",
     "Server errors, failures and refusals since the start of the gates, by reason.",
 );
 
@@ -85,31 +82,18 @@ impl View {
     pub(super) fn headlines(&self, sum: &Route) -> Markup {
         html! {
             section.numbers {
-                (self.headline(sum.requests(), "requests", ""))
-                div title=(ERRORS.1) { b.bad[self.is_failing(sum)] { (self.errors(sum)) } small { "errors" } }
-                (self.headline(sum.with(&[Outcome::Refused]), "refused", "warn"))
+                (self.headline(sum.requests(), "Requests", ""))
+                div title=(ERRORS.1) {
+                    small { "Errors" }
+                    @if self.is_failing(sum) { b.bad { (self.errors(sum)) } } @else { b.zero { (NOTHING) } }
+                }
+                (self.headline(sum.with(&[Outcome::Refused]), "Refused", "warn"))
                 @for ((title, help), part) in PERCENTILES {
-                    div title=(help) { b { (latency(sum, part)) } small { "latency, " (&title[1..]) } }
+                    @if let Some(time) = latency(sum, part) {
+                        div title=(help) { small { "Latency " (&title[1..]) @if self.has_totals { ", last 10 s" } } b { (time) } }
+                    }
                 }
-            }
-        }
-    }
-
-    pub(super) fn failing_routes(&self, figures: &Figures) -> Markup {
-        let failing = ranked(
-            figures
-                .routes
-                .iter()
-                .filter(|(_, route)| self.is_failing(route)),
-            |(_, route)| self.amount(route.errors()),
-            |(name, route)| html! { (self.link("routes", name)) " fails " (self.errors(route)) " of its requests. " },
-        );
-        html! {
-            @if failing.matched > 0 {
-                p.notice.bad #failing {
-                    @for sentence in failing.rows.iter().take(MAX_NAMED_FAILURES) { "The route " (sentence) }
-                    @if failing.matched > MAX_NAMED_FAILURES { "In all, " (failing.matched) " routes have errors." }
-                }
+                p.period { @if self.has_totals { "Counts since the start" } @else { "Means of the last 10 s" } }
             }
         }
     }
@@ -177,16 +161,22 @@ impl View {
             Vec::from_iter(entries.filter(|(name, route)| {
                 self.filter.matches(&[name, &route.matches, &route.service])
             }));
-        let outcomes = Vec::from_iter(Outcome::ALL.into_iter().filter(|&outcome| {
-            !matches!(outcome, Outcome::Abandoned | Outcome::Unknown)
-                || entries
-                    .iter()
-                    .any(|(_, route)| route.with(&[outcome]).total > 0)
-        }));
-        let mut columns = vec![first, ERRORS, REQUESTS];
+        let has = |outcomes: &[Outcome]| {
+            entries
+                .iter()
+                .any(|(_, route)| route.with(outcomes).total > 0)
+        };
+        let outcomes = Vec::from_iter(Outcome::ALL.into_iter().filter(|&outcome| has(&[outcome])));
+        let has_errors = has(&[Outcome::ServerError, Outcome::Failed]);
+        let has_trouble = has_errors || has(&[Outcome::Refused]);
+        let has_latency = entries.iter().any(|(_, route)| !route.latency.is_empty());
+        let percentiles: &[_] = if has_latency { &PERCENTILES } else { &[] };
+        let mut columns = vec![first];
+        columns.extend(has_errors.then_some(ERRORS));
+        columns.push(REQUESTS);
         columns.extend(outcomes.iter().copied().map(column));
-        columns.extend(PERCENTILES.map(|(column, _)| column));
-        columns.push(TROUBLE);
+        columns.extend(percentiles.iter().map(|(column, _)| *column));
+        columns.extend(has_trouble.then_some(TROUBLE));
         let row = |(entry, route): (&str, &Route)| {
             html! {
                 td.name {
@@ -195,11 +185,13 @@ impl View {
                         small.quiet { (name(&format!("{} → {}", route.matches, route.service))) }
                     }
                 }
-                td.number.bad[self.is_failing(route)].quiet[!self.is_failing(route)] { (self.errors(route)) }
+                @if self.is_failing(route) { td.number.bad { (self.errors(route)) } } @else if has_errors { (empty_cell()) }
                 (self.cell(route.requests(), "sum"))
                 @for &outcome in &outcomes { (self.cell(route.with(&[outcome]), tone(outcome))) }
-                @for (_, part) in PERCENTILES { td.number { (latency(route, part)) } }
-                td { (trouble(route)) }
+                @for &(_, part) in percentiles {
+                    @if let Some(time) = latency(route, part) { td.number { (time) } } @else { (empty_cell()) }
+                }
+                @if has_trouble { td { (trouble(route)) } }
             }
         };
         table(
@@ -213,22 +205,19 @@ impl View {
         )
     }
 
-    fn is_failing(&self, route: &Route) -> bool {
+    pub(super) fn is_failing(&self, route: &Route) -> bool {
         self.amount(route.errors()) > 0.0
     }
 
-    fn errors(&self, route: &Route) -> String {
+    pub(super) fn errors(&self, route: &Route) -> String {
         route
             .error_part(|count| self.amount(count))
-            .map_or_else(|| "–".to_owned(), percent)
+            .map_or_else(|| NOTHING.to_owned(), percent)
     }
 }
 
-fn latency(route: &Route, part: f64) -> String {
-    route
-        .latency
-        .quantile_ms(part)
-        .map_or_else(|| "–".to_owned(), milliseconds)
+fn latency(route: &Route, part: f64) -> Option<String> {
+    route.latency.quantile_ms(part).map(milliseconds)
 }
 
 fn trouble(route: &Route) -> Markup {

@@ -116,6 +116,8 @@ pub struct Limit {
     pub per: Vec<String>,
     /// Its numbers as in the file, such as `20 requests/s`.
     pub allows: String,
+    /// True for a `rate`, whose keys regain their burst by themselves. Older gates leave it out.
+    pub is_rate: bool,
     /// Its keys that change how it refuses, in words: `blocks for 15min`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
@@ -222,6 +224,7 @@ impl Figures {
         self.gates.extend(other.gates);
         self.descriptor_limits.extend(other.descriptor_limits);
         merge(&mut self.limits, other.limits, |sum, limit| {
+            sum.is_rate |= limit.is_rate;
             sum.admitted.add(limit.admitted);
             sum.refused.add(limit.refused);
             sum.would_refuse.add(limit.would_refuse);

@@ -25,6 +25,8 @@ fn a_gate_alone_shows_who_is_refused_and_which_route_fails() {
 
     scene::add_customer(&weir, &["--file", "edge.toml"]);
     scene::send(&[gate.proxy], &weir, &gate.path(""));
+    // The page has opened with totals, and keeps them under traffic.
+    browser.shows("Requests\n115\n");
     fs::write(gate.path("edge.toml"), scene::changed(&requests)).unwrap();
     scene::check_commands(&weir);
     Ran::of(&mut weir(&["status"]))

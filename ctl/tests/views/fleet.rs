@@ -47,8 +47,12 @@ fn a_fleet_adds_up_its_gates_and_keeps_their_history() {
     scene::check_numbers(&mut browser, node.http, &shop);
     scene::check_pages(&mut browser, node.http, "fleet");
 
+    browser.open(&format!("http://{}/", node.http));
+    browser.until("document.querySelector('nav [aria-current]').textContent === 'Packets'");
+    browser.shows("The service stock has a failing endpoint: connection refused.");
     browser.open(&format!("http://{}/changes", node.http));
     for text in [
+        "Packet limits file, revision 2",
         "+ dns",
         "rate: 1000 packets/s → 2000 packets/s",
         "+ route orders",

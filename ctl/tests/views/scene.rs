@@ -10,6 +10,15 @@ pub(super) const SECRET: &str = "canary-0123456789abcdef0123456789";
 pub(super) const CUSTOMER: &str = "<b>acme\u{202e}";
 pub(super) const ESCAPED_CUSTOMER: &str = r"keys/<b>acme\u{202e}";
 
+/// JavaScript that returns the numbers of tables that are outside the screen, or lack a visible title or meaning.
+const UNCLEAR_NUMBERS: &str = "[...document.querySelectorAll('td.number:not(.zero)')].filter((cell) => {
+    const table = cell.closest('table');
+    const head = table.rows[0].cells[cell.cellIndex];
+    const isCard = getComputedStyle(cell, '::before').content.includes(head.textContent)
+        && table.nextSibling.checkVisibility() && table.nextSibling.textContent.includes(head.title);
+    return !cell.checkVisibility() || cell.getBoundingClientRect().right > innerWidth || !(head.checkVisibility() || isCard);
+}).map((cell) => cell.outerHTML)";
+
 /// Returns `weir` with these arguments.
 pub(super) type Weir<'a> = &'a dyn Fn(&[&str]) -> Command;
 
@@ -198,7 +207,7 @@ pub(super) fn check_numbers(browser: &mut Browser, console: SocketAddr, shop: &S
     expect(
         "Nearest to a limit",
         ["Client", "192.0.2.9"],
-        &["Part"],
+        &["Of its limit"],
         &[80.0],
     );
     let outcomes = ["Requests", "2xx", "3xx", "4xx", "5xx", "Failed", "Refused"];
@@ -226,20 +235,21 @@ pub(super) fn check_numbers(browser: &mut Browser, console: SocketAddr, shop: &S
         &outcomes,
         &[114.0, 69.0, 8.0, 3.0, 2.0, 0.0, 32.0],
     );
-    let decisions = ["Offered", "Admitted", "Refused", "By others"];
+    let decisions = ["Offered", "Admitted", "Refused", "Refused by other limits"];
     expect(
-        "Limits",
+        "Request limits",
         ["Limit", "each-client"],
         &decisions,
         &[58.0, 28.0, 30.0, 0.0],
     );
     expect(
-        "Limits",
+        "Request limits",
         ["Limit", "each-network"],
         &decisions,
         &[58.0, 28.0, 0.0, 30.0],
     );
-    browser.shows("The route orders fails 3.77 % of its requests.");
+    browser.shows("The route orders has failed 3.77 % of its requests since the start.");
+    browser.shows(": connection refused, still in use");
     browser.shows(ESCAPED_CUSTOMER);
     for key in ["/", "s", "t", "o"] {
         browser.press(key);
@@ -247,14 +257,18 @@ pub(super) fn check_numbers(browser: &mut Browser, console: SocketAddr, shop: &S
     wait_until("the filter applies", || browser.table("Routes").len() == 1);
 }
 
-/// Opens every page after the change of the file, wide and on a telephone.
+/// Opens every page after the change of the file, wide and on a phone.
 pub(super) fn check_pages(browser: &mut Browser, console: SocketAddr, place: &str) {
     let hostile = format!("/requests/routes/%3Cb%3E%1B{}", "x".repeat(8_000));
     for (name, path, text) in [
-        ("requests", "/requests", "requests file: version 2"),
-        ("route", "/requests/routes/orders", "p99 "),
+        ("requests", "/requests", "requests file: revision 2"),
+        ("route", "/requests/routes/orders", "p99"),
         ("service", "/requests/services/stock", "unreachable"),
-        ("limit", "/requests/limits/each-network", "by others"),
+        (
+            "limit",
+            "/requests/limits/each-network",
+            "refused by other limits",
+        ),
         (
             "changes",
             "/changes",
@@ -280,10 +294,30 @@ pub(super) fn check_pages(browser: &mut Browser, console: SocketAddr, place: &st
         for (width, scheme) in [(390, "dark"), (1440, "light")] {
             browser.looks(width, 1400, scheme);
             browser.until("document.body.scrollWidth <= innerWidth");
+            assert_eq!(
+                browser.value(UNCLEAR_NUMBERS),
+                json!([]),
+                "{name} at {width}"
+            );
             browser.picture(&format!("{place}-{name}-{width}"));
         }
     }
+    check_legends(browser, console);
     assert_eq!(browser.complaints, [""; 0]);
+}
+
+/// Checks that a reason has one look on all pages, and that a legend has values only together with their time.
+fn check_legends(browser: &mut Browser, console: SocketAddr) {
+    let line = "[...document.querySelectorAll('.lines span')].find((one) => one.textContent.startsWith('unreachable'))";
+    let looks = ["/requests", "/requests/routes/stock"].map(|path| {
+        browser.open(&format!("http://{console}{path}"));
+        browser.until(line);
+        browser.value(&format!("{line}.firstChild.className"))
+    });
+    assert_eq!(looks[0], looks[1]);
+    browser.until("!document.querySelector('.lines b')");
+    browser.read_chart("reasons");
+    browser.until("document.querySelector('[data-group=reasons] .moment').textContent");
 }
 
 pub(super) fn history(console: SocketAddr, subject: &str) -> Value {

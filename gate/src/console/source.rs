@@ -33,7 +33,7 @@ impl GateSource {
         loop {
             let version = self.parts.gateway.policy_version().unwrap_or(0);
             self.recorder
-                .note("requests file", format!("version {version}"))
+                .note("requests file", format!("revision {version}"))
                 .await;
             Recorder::next_step().await;
             let figures = self.parts.figures(Recorder::question()).await;
@@ -63,7 +63,7 @@ impl Source for GateSource {
             .parts
             .versions
             .differences(after)
-            .ok_or("the version is no longer stored")?)
+            .ok_or("the revision is no longer stored")?)
     }
 
     async fn experiments(&self) -> Result<Vec<(Record, Option<Report>)>, String> {

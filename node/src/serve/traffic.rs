@@ -39,10 +39,10 @@ pub(crate) async fn record(
             .and_then(|copy| copy.document().borrow().clone());
         let requests_version = document.map_or(0, |document| document.stored.version.0);
         recorder
-            .note("limits file", format!("version {version}"))
+            .note("packet limits file", format!("revision {version}"))
             .await;
         recorder
-            .note("requests file", format!("version {requests_version}"))
+            .note("requests file", format!("revision {requests_version}"))
             .await;
         recorder
             .note("leader", leader.unwrap_or_else(|| "none".to_owned()))

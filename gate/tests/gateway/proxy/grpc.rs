@@ -186,5 +186,8 @@ async fn the_console_counts_a_server_error_in_trailers_as_5xx() {
     }
     let page = weir_testkit::http::get(gate.admin, "/requests?show=totals", "host: localhost\r\n")
         .unwrap();
-    assert!(page.body.contains("fails 25 % of its requests"), "{page}");
+    assert!(
+        page.body.contains("has failed 25 % of its requests"),
+        "{page}"
+    );
 }

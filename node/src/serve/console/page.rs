@@ -25,12 +25,18 @@ pub(super) fn live(about: &PageSubject, frame: Frame) -> Html<String> {
         PageSubject::Limit(name) => ("limit", name.as_str()),
         PageSubject::Node(name) => ("node", name.as_str()),
     };
-    let title = printable(&clipped(
-        if name.is_empty() { view } else { name },
-        MAX_TITLE_CHARS,
-    ));
+    let title = match about {
+        PageSubject::Limits => "Packets".to_owned(),
+        PageSubject::Nodes => "Nodes".to_owned(),
+        _ => printable(&clipped(name, MAX_TITLE_CHARS)),
+    };
     let content = match about {
-        PageSubject::Limits | PageSubject::Nodes => list(view),
+        PageSubject::Limits => html! {
+            div #request-notices role="status" {}
+            h1 { "Packet limits" }
+            (list("packet limits"))
+        },
+        PageSubject::Nodes => html! { h1 { (title) } (list(view)) },
         PageSubject::Limit(name) => limit(&title, name),
         PageSubject::Node(_) => html! {
             h1 { (title) " " span #facts .quiet {} }
@@ -49,7 +55,7 @@ fn strip() -> Markup {
         ("leader", "Leader"),
         ("zookeeper", "ZooKeeper"),
         ("members", "Members"),
-        ("policy", "Limits file"),
+        ("policy", "Packet limits file"),
     ];
     html! {
         dl #fleet .strip aria-live="off" {

@@ -141,5 +141,5 @@ fn message(status: Status) -> String {
 }
 
 fn unreadable(version: u64) -> String {
-    format!("this node cannot read version {version}")
+    format!("this node cannot read revision {version}")
 }

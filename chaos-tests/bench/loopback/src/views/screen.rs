@@ -75,7 +75,7 @@ fn measure(
 ) -> Result<()> {
     let mut browser = Browser::start();
     browser.looks(1440, 1200, "light");
-    browser.open(&format!("http://{console}/requests"));
+    browser.open(&format!("http://{console}/requests?show=rates"));
     let clients = &Clients::default();
     let counts = || {
         let [succeeded, failed] = shop.orders();
@@ -97,8 +97,7 @@ fn measure(
                 .map(|(after, before)| after - before),
         );
         let routes = browser.table("Routes");
-        let chart = browser
-            .value("Number(document.querySelector('[data-group=reasons] .lines b').textContent)");
+        let chart = browser.read_chart("reasons");
         browser.picture(&format!("screen-{place}"));
         clients.have_ended.store(true, Relaxed);
         (counted, routes, chart)
@@ -109,7 +108,7 @@ fn measure(
         ("refusals", routes[1].number("Refused"), counted[2]),
         (
             "refusals in the chart",
-            chart.as_f64().context("no chart")?,
+            chart.parse::<f64>().context("no chart")?,
             counted[2],
         ),
     ] {
