@@ -72,7 +72,7 @@ pub(crate) fn compare(line: &str) {
     print!("{gated}");
 }
 
-/// Starts a gate with a requests file and further keys of its host file, and waits until it is ready.
+/// Starts a gate with a requests file and further keys of its gate file, and waits until it is ready.
 pub(crate) fn gate(requests: &str, settings: &[(&str, &str)]) -> Process {
     let directory = env::current_dir().expect("a working directory");
     fs::write(REQUESTS, requests).expect("a requests file");

@@ -90,7 +90,8 @@ fn the_document_lists_each_broken_rule() {
     for mutation in Mutation::ALL.map(Defect::Rule).into_iter().chain(gates) {
         let name = format!("`{}`", mutation.name());
         let found = PROTOCOL.lines().find(|line| line.contains(&name));
-        let line = found.unwrap_or_else(|| panic!("docs/internals/protocol.md does not list {mutation:?}"));
+        let line = found
+            .unwrap_or_else(|| panic!("docs/internals/protocol.md does not list {mutation:?}"));
         let says_how = line.starts_with("| model, ") || line.starts_with("| simulator, ");
         assert!(says_how, "{line}");
     }

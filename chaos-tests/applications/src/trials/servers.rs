@@ -5,5 +5,5 @@ pub(super) const DJANGO: &str =
     "python3 -m gunicorn --no-control-socket --threads 16 --bind 127.0.0.1:PORT django_server";
 pub(super) const UVICORN: &str =
     "python3 -m uvicorn --port PORT --lifespan off --no-access-log asgi_server:application";
-/// The key of the host file for a proxy in front of the gate.
+/// The key of the gate file for a proxy in front of the gate.
 pub(super) const TRUST_LOOPBACK: (&str, &str) = ("client.trusted_proxies", "['127.0.0.1/32']");

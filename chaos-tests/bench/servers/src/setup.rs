@@ -81,7 +81,7 @@ impl<'a> Setup<'a> {
         tool
     }
 
-    /// Returns the command of a gate, with a requests file and further keys of its host file.
+    /// Returns the command of a gate, with a requests file and further keys of its gate file.
     pub fn gate(&self, requests: &str, host: &str) -> Result<Command> {
         self.gate_with("http", requests, host)
     }

@@ -67,7 +67,7 @@ impl Proxy {
         }
     }
 
-    /// Starts the proxy before a service. `host` has further keys for the host file of a gate.
+    /// Starts the proxy before a service. `host` has further keys for the gate file.
     pub(crate) async fn start(
         self,
         programs: &Programs,
