@@ -23,7 +23,7 @@ const EXAMPLES: [(&str, &str); 5] = [
     ("limits", "packets"),
     ("gate", "gate"),
     ("node", "node"),
-    ("console", "node"),
+    ("console", "requests"),
 ];
 
 /// A program for Debian's `python3-jsonschema` that prints a line for each violation.
