@@ -38,6 +38,31 @@ pub struct Problem {
     pub suggestion: Option<String>,
 }
 
+impl Problem {
+    /// Returns the most telling of a file's errors, for people who may not see the file. It leaves out advice that could
+    /// repeat a line with a secret.
+    #[must_use]
+    pub fn summary(errors: &[Self]) -> String {
+        // A misspelt key also causes errors before its own line.
+        let is_misspelling = |error: &&Self| {
+            error
+                .suggestion
+                .as_ref()
+                .is_some_and(|advice| advice.starts_with("did you mean"))
+        };
+        let first = || {
+            Some(Self {
+                suggestion: None,
+                ..errors.first()?.clone()
+            })
+        };
+        let shown = errors.iter().find(is_misspelling).cloned().or_else(first);
+        shown
+            .map(|error| format!("{error} (`weir check` lists all errors, with advice)"))
+            .unwrap_or_default()
+    }
+}
+
 impl fmt::Display for Problem {
     /// Formats the problem as `LINE:COLUMN: error: MESSAGE; SUGGESTION`, on one line. The caller
     /// adds the file's name and a colon in front.

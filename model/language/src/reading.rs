@@ -66,8 +66,14 @@ impl<'d> Value<'d> {
 
     /// Returns the result of `read` for a string, or reports its error.
     pub fn parsed<T>(&self, read: impl FnOnce(&'d str) -> Result<T, Diagnostic>) -> Option<T> {
-        match read(self.string()?) {
-            Ok(value) => Some(value),
+        // Quotation marks are the right advice for a number only if they would make it valid.
+        let text = if self.is_number() {
+            self.written()
+        } else {
+            self.string()?
+        };
+        match read(text) {
+            Ok(value) => self.string().map(|_| value),
             Err(diagnostic) => {
                 self.error(diagnostic);
                 None

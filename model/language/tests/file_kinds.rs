@@ -3,7 +3,7 @@
 use proptest::{prelude::*, test_runner::RngSeed};
 use weir_language::FileKind;
 
-const SAMPLES: [(&str, FileKind); 21] = [
+const SAMPLES: [(&str, FileKind); 24] = [
     (include_str!("fixtures/fleet.toml"), FileKind::Packets),
     (
         "[[limit]]\nproto = 'udp'\nrate = '9 requests/s'",
@@ -27,6 +27,12 @@ const SAMPLES: [(&str, FileKind); 21] = [
     ),
     ("[http]\nlisten = '192.0.2.1:80'", FileKind::Gate),
     ("node.socket = '/run/a'", FileKind::Gate),
+    ("--- # edge\n\"domain\": edge", FileKind::Descriptors),
+    (
+        r#"{"time": 1, "hooks": ["192.0.2.0/24"]}"#,
+        FileKind::PrefixList,
+    ),
+    (r#"{"sha256": "00", "customer": "time"}"#, FileKind::Keys),
     ("---\ndomain: edge", FileKind::Descriptors),
     ("192.0.2.0/24 ; id=7", FileKind::PrefixList),
     ("network,country\n2001:db8::/32,SE", FileKind::PrefixList),
@@ -53,7 +59,14 @@ fn each_sample_has_its_kind_also_behind_a_long_comment() {
             "{text}"
         );
     }
-    for text in ["", "version = 2", "[[limit]]\nrate = 'fast'", "hello"] {
+    for text in [
+        "",
+        "version = 2",
+        "[[limit]]\nrate = 'fast'",
+        "hello",
+        "version = 2\nfleet = 'a'",
+        r#"{"time":1,"status":200,"customer":"descriptors"}"#,
+    ] {
         assert_eq!(FileKind::of(text), None, "{text}");
     }
 }

@@ -68,7 +68,7 @@ fn misplaced_keys_and_bad_values_cause_one_error() {
     let ban = |per: &str| format!("ban_for = \"5min\"\nper = {{ {per} }}");
     for (lines, expected) in [
         ("prefer = \"knwon\"", "did you mean \"known\"?"),
-        ("prefer = true", "5:10: error: `prefer` is a truth value"),
+        ("prefer = true", "5:10: error: `prefer` is a boolean"),
         (
             "prefer = \"known\"\nper = {}",
             "5:1: error: `prefer` with `per`",

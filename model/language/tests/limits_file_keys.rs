@@ -310,7 +310,7 @@ fn invalid_bursts_of_bits_have_errors() {
             ),
             (
                 "fragments = true",
-                "5:13: error: `fragments` is a truth value, expected a string",
+                "5:13: error: `fragments` is a boolean, expected \"any\" or \"only\"",
             ),
         ],
     );
@@ -343,7 +343,7 @@ fn invalid_flags_have_errors() {
             ),
             (
                 "proto = \"tcp\"\ntcp_flags = [2]",
-                "6:14: error: `tcp_flags` is a whole number, expected a string",
+                "6:14: error: \"2\" is not a TCP flag; write one of fin, syn, rst, psh, ack, urg, ece, cwr, or with ! before it for one that must be clear",
             ),
             (
                 "proto = \"tcp\"\ntcp_flags = [\"syn\", \"!syn\"]",

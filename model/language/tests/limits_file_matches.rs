@@ -131,7 +131,7 @@ fn wrong_values_and_combinations_name_their_cause() {
             "4:9: error: `block` is a string, expected true or false",
         ),
         (BLOCK, "except_file = \"home.txt\"", "not an absolute path"),
-        (BLOCK, "replies = true", "`replies` is a truth value"),
+        (BLOCK, "replies = true", "`replies` is a boolean"),
         (
             BLOCK,
             "replies = \"pass\"\nproto = \"icmp\"",
@@ -139,7 +139,7 @@ fn wrong_values_and_combinations_name_their_cause() {
         ),
         (BLOCK, "proto = 0", "`proto` is 0, expected 1 to 255"),
         (BLOCK, "proto = 256", "`proto` is 256, expected 1 to 255"),
-        (BLOCK, "proto = true", "`proto` is a truth value"),
+        (BLOCK, "proto = true", "`proto` is a boolean"),
         (
             BLOCK,
             "proto = 44",

@@ -44,7 +44,7 @@ fn invalid_keys_of_a_limit_have_errors() {
         ),
         (
             "to = [7]",
-            "5:7: error: `to` is a whole number, expected a string",
+            "5:7: error: \"7\" is not a prefix: not an IPv4 or IPv6 address; write it like \"192.0.2.0/24\" or \"2001:db8::/32\"",
         ),
         (
             "to = [\"192.0.2.1\", \"example.org\"]",
@@ -69,7 +69,7 @@ fn invalid_keys_of_a_limit_have_errors() {
         ),
         (
             "proto = 1.7",
-            "5:9: error: `proto` is a decimal number, expected a string",
+            "5:9: error: `proto` is a decimal number, expected a string; write \"1.7\"",
         ),
         (
             "ports = [53]",
@@ -273,7 +273,7 @@ fn invalid_files_have_errors() {
         ),
         (
             format!("version = 1\n{limit}[fleet]\nunparsed = true\n"),
-            "6:12: error: `unparsed` is a truth value, expected a string",
+            "6:12: error: `unparsed` is a boolean, expected \"drop\" or \"pass\"",
         ),
         (
             "version = 1\nlimit = 3\n".to_owned(),

@@ -438,7 +438,7 @@ fn invalid_values_are_reported_with_advice() {
         ),
         (
             end("tls = true"),
-            "8:7: error: `tls` is a truth value, expected a table, like { … }",
+            "8:7: error: `tls` is a boolean, expected a table, like { … }; begin with `tls = {}`",
         ),
         (
             end("[http]\nlisten = \"192.0.2.1:9600\""),
@@ -482,7 +482,7 @@ fn invalid_values_are_reported_with_advice() {
         ),
         (
             end("[http]\nlisten = 9600"),
-            "9:10: error: `listen` is a whole number, expected a string",
+            "9:10: error: \"9600\" is not an address and port; write it like \"192.0.2.1:7946\" or \"[2001:db8::1]:7946\"",
         ),
         (
             end("[coordinator]\nkind = \"etcd\""),

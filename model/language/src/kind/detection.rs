@@ -70,6 +70,18 @@ impl FileKind {
         kinds(text).first().copied()
     }
 
+    /// Returns the kind that the end of a name suggests, for a file that is empty or broken from its first line.
+    #[must_use]
+    pub fn of_extension(extension: &str) -> Option<Self> {
+        match extension {
+            "keys" => Some(Self::Keys),
+            "customers" => Some(Self::Overrides),
+            "yaml" | "yml" => Some(Self::Descriptors),
+            "txt" | "list" | "netset" | "zone" | "csv" => Some(Self::PrefixList),
+            _ => None,
+        }
+    }
+
     /// Returns the kind that the first bytes of a file show.
     #[must_use]
     pub fn of_start(bytes: &[u8]) -> Option<Self> {
@@ -87,6 +99,10 @@ impl FileKind {
 
 /// Returns all kinds of which a text has keys, the most likely first.
 pub(super) fn kinds(text: &str) -> Vec<FileKind> {
+    let comments = text
+        .split_inclusive('\n')
+        .take_while(|line| is_without_content(line.trim()));
+    let text = &text[comments.map(str::len).sum()..];
     if text.len() > FileKind::START_BYTES {
         let found = in_whole(whole_lines(
             &text[..text.floor_char_boundary(FileKind::START_BYTES)],
@@ -98,6 +114,11 @@ pub(super) fn kinds(text: &str) -> Vec<FileKind> {
     in_whole(text)
 }
 
+/// Returns true for an empty line, a comment, or the start of a document in YAML.
+fn is_without_content(line: &str) -> bool {
+    line.is_empty() || line.starts_with(['#', ';', '%']) || line.starts_with("---")
+}
+
 /// Leaves out a last line that was cut, unless it is the only one.
 fn whole_lines(text: &str) -> &str {
     text.rsplit_once('\n').map_or(text, |(lines, _)| lines)
@@ -107,7 +128,7 @@ fn in_whole(text: &str) -> Vec<FileKind> {
     let mut lines = text
         .lines()
         .map(str::trim)
-        .filter(|line| !line.is_empty() && !line.starts_with(['#', ';']) && *line != "---");
+        .filter(|line| !is_without_content(line));
     let Some(first) = lines.next() else {
         return Vec::new();
     };
@@ -116,7 +137,7 @@ fn in_whole(text: &str) -> Vec<FileKind> {
     }
     if ["domain:", "descriptors:"]
         .iter()
-        .any(|key| first.starts_with(key))
+        .any(|key| first.replace(['"', '\'', ' '], "").starts_with(key))
     {
         return vec![FileKind::Descriptors];
     }
@@ -139,21 +160,35 @@ fn is_entry_of_list(line: &str) -> bool {
 }
 
 fn of_json(text: &str) -> Option<FileKind> {
-    // Access logs and usage records name customers too.
-    let is_log = text.contains("\"time\"");
-    let marks = [
-        ("\"weir backup\"", FileKind::Backup),
-        ("\"sha256\"", FileKind::Keys),
-        ("\"descriptors\"", FileKind::Descriptors),
-        ("\"customer\"", FileKind::Overrides),
-        ("refixes\"", FileKind::PrefixList),
-        ("cidr", FileKind::PrefixList),
-        ("\"addresses\"", FileKind::PrefixList),
+    let has_key = |key: &str| {
+        text.split(&format!("\"{key}\""))
+            .skip(1)
+            .any(|rest| rest.trim_start().starts_with(':'))
+    };
+    // Access logs and usage records have customers and addresses too.
+    let is_log = has_key("time") && (has_key("status") || has_key("specversion"));
+    let is_prefix = |string: &str| {
+        string
+            .split('/')
+            .next()
+            .is_some_and(|address| address.parse::<IpAddr>().is_ok())
+    };
+    let kinds = [
+        (
+            FileKind::Backup,
+            has_key("format") && text.contains("\"weir backup\""),
+        ),
+        (FileKind::Descriptors, has_key("descriptors")),
+        (FileKind::Keys, has_key("sha256") && has_key("customer")),
+        (FileKind::Overrides, !is_log && has_key("customer")),
+        (
+            FileKind::PrefixList,
+            !is_log && text.split('"').any(is_prefix),
+        ),
     ];
-    marks
+    kinds
         .into_iter()
-        .find(|(mark, _)| !is_log && text.contains(mark))
-        .map(|(_, kind)| kind)
+        .find_map(|(kind, is_present)| is_present.then_some(kind))
 }
 
 fn of_toml(text: &str) -> Vec<FileKind> {
@@ -172,7 +207,8 @@ fn of_toml(text: &str) -> Vec<FileKind> {
         || has_any(&root, &["bans"]);
     let is_for_requests = is_requests_file(text)
         || !is_for_packets && (has_limit_of(FileKind::Requests) || has_any(&root, &["defaults"]));
-    let is_for_node = fleet.is_some_and(DeValue::is_str) || has_any(&root, &NODE_KEYS);
+    let is_for_node = fleet.is_some_and(DeValue::is_str) && !has_any(&root, &["version"])
+        || has_any(&root, &NODE_KEYS);
     let is_for_gate = has_any(&root, &GATE_KEYS);
     let is_for_either = !is_for_node && !is_for_gate && has_any(&root, &HOST_KEYS);
     let kinds = [

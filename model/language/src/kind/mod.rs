@@ -4,7 +4,7 @@ mod detection;
 
 use crate::{Diagnostic, MAX_LIST_BYTES, Outcome, Problem, Severity};
 
-/// A kind of file. Its content decides, and its name does not matter.
+/// A kind of file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileKind {
     /// Limits on packets.

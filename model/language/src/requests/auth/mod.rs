@@ -37,7 +37,7 @@ pub(super) fn read(Entry { name, mut table }: Entry<'_>, version: Version) -> Op
         }
         _ => {
             table.error(Diagnostic::new(
-                "an [[auth]] has one of \"jwt\" and \"api_keys\"",
+                "an [[auth]] needs exactly one of \"jwt\" and \"api_keys\"",
             ));
             None
         }

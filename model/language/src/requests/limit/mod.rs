@@ -262,8 +262,9 @@ impl<'d> Keys<'d> {
 
     fn numbers(&self, table: &Table<'_>) -> Option<(Allowance, Plans)> {
         let [kind] = self.kinds.as_slice() else {
-            let error =
-                Diagnostic::new("a limit has one of \"rate\", \"quota\" and \"concurrent\"");
+            let error = Diagnostic::new(
+                "a limit needs exactly one of \"rate\", \"quota\" and \"concurrent\"",
+            );
             match self.kinds.iter().max_by_key(|kind| kind.line()) {
                 Some(last) => last.key_error(error),
                 None => table.error(error),

@@ -121,7 +121,7 @@ fn source(table: &mut Table<'_>, name: &str, scope: Scope, version: Version) -> 
         }
         _ => {
             table.error(Diagnostic::new(
-                "a service has one of \"endpoints\" and \"registry\"",
+                "a service needs exactly one of \"endpoints\" and \"registry\"",
             ));
             None
         }
