@@ -6,14 +6,17 @@ use std::{
     collections::BTreeMap,
     fmt::{self, Display},
     path::{self, Path},
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
-    time::Instant,
+    sync::{Arc, Mutex, MutexGuard, Once, PoisonError, Weak},
+    thread,
+    time::{Duration, Instant},
 };
 
 /// Maximum length of a problem, in characters. The rest is only in the log.
 const MAX_PROBLEM_CHARS: usize = 500;
 /// Maximum number of files in [`rejected`]. The metric has all.
 const MAX_LISTED: usize = 16;
+/// Time between two calls of a file's `refresh`.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
 static ENTRIES: Mutex<Vec<Weak<Entry>>> = Mutex::new(Vec::new());
 
@@ -41,7 +44,7 @@ impl FileState {
         Self::refreshed_by(path, || {})
     }
 
-    /// Adds a file that nothing polls. `refresh` runs before each report, and may change the state.
+    /// Adds a file that nothing polls. From the first report on, a thread calls `refresh`, so no report waits for a disk.
     pub fn refreshed_by(
         path: impl AsRef<Path>,
         refresh: impl Fn() + Send + Sync + 'static,
@@ -111,16 +114,33 @@ pub fn rejected() -> impl Iterator<Item = (String, Rejection)> {
 
 /// A file with several readers is rejected if one of them has rejected it.
 fn states() -> BTreeMap<String, Option<Rejection>> {
-    let entries = Vec::from_iter(locked(&ENTRIES).iter().filter_map(Weak::upgrade));
+    start_refreshing();
     let mut states = BTreeMap::<_, Option<Rejection>>::new();
-    for entry in entries {
-        (entry.refresh)();
+    for entry in entries() {
         let state = states.entry(entry.file.clone()).or_default();
         if state.is_none() {
             state.clone_from(&locked(&entry.rejection));
         }
     }
     states
+}
+
+/// Starts the thread that refreshes files, unless it runs. Adding a file does not start it, since a node must have only one
+/// thread while it drops its privileges.
+pub fn start_refreshing() {
+    static STARTED: Once = Once::new();
+    STARTED.call_once(|| {
+        thread::spawn(|| {
+            loop {
+                entries().iter().for_each(|entry| (entry.refresh)());
+                thread::sleep(REFRESH_INTERVAL);
+            }
+        });
+    });
+}
+
+fn entries() -> Vec<Arc<Entry>> {
+    locked(&ENTRIES).iter().filter_map(Weak::upgrade).collect()
 }
 
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -15,8 +15,8 @@ use weir_system::{
 
 use crate::{TlsError, ends::Ends};
 
-/// Minimum time between two checks of the files. They are checked when the value is used, and for each report of
-/// rejected files.
+/// Minimum time between two checks of the files. They are checked when the value is used, and by the thread that
+/// looks for rejected files.
 pub const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Creates the value from the files. The argument is the previous value.

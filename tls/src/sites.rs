@@ -71,6 +71,7 @@ impl Pair {
             return Ok(false);
         }
         let read = files.read();
+        self.file_state.record(&read);
         self.is_unreadable = matches!(read, Err(TlsError::Unreadable { .. }));
         match read {
             Ok(usable) => self.usable = Some(Arc::new(usable)),
@@ -148,16 +149,12 @@ impl Sites {
         for (files, pair) in pairs.iter_mut() {
             match pair.update(files) {
                 Ok(true) => {
-                    pair.file_state.accept();
                     let file = files.certificate.display();
                     info!(%file, "new connections use the new certificate");
                     is_changed = true;
                 }
                 Ok(false) => {}
-                Err(error) => {
-                    pair.file_state.reject(&error);
-                    warn!(%error, "keeping the previous certificate");
-                }
+                Err(error) => warn!(%error, "keeping the previous certificate"),
             }
         }
         let by_name = is_changed.then(|| index(&pairs));

@@ -1,6 +1,7 @@
 //! The life of `weir-gate`: its files are checked into a [`Plan`], which [`run`] carries out until a signal.
 
 mod announcement;
+mod ca_files;
 mod closed_ports;
 mod departure;
 mod error;

@@ -74,7 +74,7 @@ impl Arguments {
 /// All that a gate needs to start.
 pub struct Plan {
     pub(super) config: Config,
-    pub(super) gate_file: Option<GateFile>,
+    pub(super) gate_file: Option<Arc<GateFile>>,
     /// True if the gate has a requests file or its text, valid or not.
     has_own_requests: bool,
     pub(super) environment: GateEnvironment,
@@ -101,15 +101,11 @@ impl Plan {
         let is_from_command_line =
             arguments.requests.is_some() || arguments.requests_text.is_some();
         let default_path = (!is_from_command_line).then(|| config::DEFAULT_PATH.into());
-        let gate_file = arguments
-            .config
-            .clone()
-            .or(default_path)
-            .map(|path| GateFile::new(path, arguments.listen));
-        let mut config = match &gate_file {
-            Some(file) => file.read(problems).ok(),
-            None => config::check_with_listen("", arguments.listen).value,
-        }?;
+        let (mut config, gate_file) = match arguments.config.clone().or(default_path) {
+            Some(path) => GateFile::read(path, arguments.listen, problems)
+                .map(|(config, file)| (config, Some(file)))?,
+            None => (config::check_with_listen("", arguments.listen).value?, None),
+        };
         let usual_directory = arguments.usual_directory(&config);
         config.requests = arguments.requests.or(config.requests);
         let has_own_requests = is_from_command_line || config.requests.is_some();

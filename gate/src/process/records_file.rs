@@ -92,7 +92,13 @@ impl<T: json_lines::Record> RecordsFile<T> {
     fn load(&self, path: &Path, state: &FileState, admission: &Admission) {
         let file = path.display();
         let read = self.read(path);
-        state.record(&read);
+        // The parser's message may quote a key that was pasted into the file.
+        state.record(&read.as_ref().map_err(|error| match error.kind() {
+            io::ErrorKind::InvalidData => {
+                "a line is not a valid record in JSON (`weir check` names it)".to_owned()
+            }
+            _ => error.to_string(),
+        }));
         match read {
             Ok(records) => {
                 let count = records.len();

@@ -36,7 +36,7 @@ pub(super) struct RequestsFile {
 }
 
 impl RequestsFile {
-    /// Reads the file, and adds a line to `problems` for each error and warning. The error is the first of those errors.
+    /// Reads the file, and adds a line to `problems` for each error and warning. The error is a summary of them.
     pub(super) fn read(
         path: PathBuf,
         scope: Scope,

@@ -23,9 +23,8 @@ use weir_ratelimit::Embedded;
 
 use super::{
     announcement::Addresses,
-    closed_ports, departure,
+    ca_files, closed_ports, departure,
     error::StartError,
-    gate_file::GateFile,
     plan::Plan,
     ports::Ports,
     previous::PreviousProcess,
@@ -248,6 +247,8 @@ async fn start_parts(
     } else if let Some(socket) = plan.socket.take() {
         tokio::spawn(questions::listen(socket, parts.clone()));
     }
+    weir_system::rejections::start_refreshing();
+    ca_files::follow(gateway.clone());
     closed_ports::report(plan, gateway.clone());
     if let Some(path) = plan.requests_path() {
         tokio::spawn(KEYS.follow(path, gateway.admission().clone()));
@@ -362,7 +363,9 @@ async fn serve_until_replaced(
                 }
             }
             Err(error) => {
-                plan.gate_file.iter().for_each(GateFile::note_failed_reload);
+                plan.gate_file
+                    .iter()
+                    .for_each(|file| file.note_failed_reload());
                 error!("cannot reload: {error}; this process goes on");
                 systemd.notify("READY=1");
             }

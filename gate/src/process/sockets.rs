@@ -155,9 +155,10 @@ impl Sockets {
 
 fn advice(address: &SocketAddress, error: &io::Error, has_systemd: bool) -> Option<String> {
     match (address, error.kind()) {
-        (SocketAddress::Tcp(_), io::ErrorKind::PermissionDenied) if !has_systemd => Some(
-            "; choose a port from 1024 on, or allow lower ones with `sudo setcap cap_net_bind_service=+ep $(which weir-gate)`".to_owned(),
-        ),
+        (SocketAddress::Tcp(_), io::ErrorKind::PermissionDenied) if !has_systemd => Some(format!(
+            "; choose a port from 1024 on, or allow lower ones with `sudo setcap cap_net_bind_service=+ep {}`",
+            std::env::current_exe().ok()?.display()
+        )),
         (SocketAddress::Tcp(_), io::ErrorKind::PermissionDenied) => Some(
             "; choose a port from 1024 on, or list exactly this address in weir-gate.socket"
                 .to_owned(),

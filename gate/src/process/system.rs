@@ -2,7 +2,7 @@
 
 use std::{ffi::OsString, fs, path::Path};
 
-use weir_language::{FileKind, Outcome};
+use weir_language::{FileKind, Outcome, Problem};
 use weir_system::bounded;
 
 /// Converts the names and values of variables.
@@ -25,7 +25,7 @@ pub(super) fn boot_clock_offset() -> Option<String> {
     )
 }
 
-/// Reads and checks a file, and adds a line to `problems` for each error and warning. The error is the first of those errors.
+/// Reads and checks a file, and adds a line to `problems` for each error and warning. The error is a summary of them.
 pub(super) fn read_checked<T>(
     path: &Path,
     kind: FileKind,
@@ -49,5 +49,5 @@ pub(super) fn read_checked<T>(
     );
     outcome
         .into_result()
-        .map_err(|errors| format!("{name}:{}", errors[0]))
+        .map_err(|errors| format!("{name}:{}", Problem::summary(&errors)))
 }

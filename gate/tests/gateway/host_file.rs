@@ -109,8 +109,9 @@ fn errors_have_a_place_and_a_suggestion() {
             ],
         ),
         ("[acme]", &["Weir does not have this", "certbot"]),
-        ("[[route]]", &["write it in the requests file"]),
-        ("[[action]]", &["write it in the requests file"]),
+        ("[[route]]", &["this is a requests file"]),
+        ("[log]\n[[route]]", &["write it in the requests file"]),
+        ("[log]\n[[action]]", &["write it in the requests file"]),
         (
             "api.redis = \"0.0.0.0:9603\"",
             &[":1:13: error", "add `token_file"],

@@ -189,10 +189,10 @@ async fn prometheus_has_the_series_of_the_reference_server() {
             );
         }
         let bounds = page
-            .split("le=\"")
-            .filter_map(|rest| rest.split('"').next());
+            .split(['{', ','])
+            .filter_map(|label| label.strip_prefix("le=\"")?.split('"').next());
         assert_eq!(
-            bounds.filter(|bound| *bound != "+Inf").last(),
+            bounds.rev().find(|bound| *bound != "+Inf"),
             Some(last_bound)
         );
         assert_eq!(

@@ -203,8 +203,9 @@ fn apply_each(
 
 /// Applies a text as `weir apply` does, and returns the new version.
 fn apply(path: &Path, change: Change, request_sender: &RequestSender) -> anyhow::Result<u64> {
-    let file = LimitsFile::check(path, change.map_err(anyhow::Error::msg)?)
-        .map_err(|errors| anyhow!("{}:{}", path.display(), errors[0]).context("it has errors"))?;
+    let file = LimitsFile::check(path, change.map_err(anyhow::Error::msg)?).map_err(|errors| {
+        anyhow!("{}:{}", path.display(), Problem::summary(&errors)).context("it has errors")
+    })?;
     let request = v1::ApplyRequest {
         document: file.text,
         ..v1::ApplyRequest::default()
