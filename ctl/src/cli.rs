@@ -165,7 +165,7 @@ pub(crate) enum Command {
     Customer(Customers),
     /// Add up the usage records of gates, for invoices.
     Usage(Usage),
-    /// Save the fleet's documents with their history, its API keys, overrides, bans, seeds and experiments.
+    /// Save the fleet's two files with their history, its API keys, overrides, bans, seeds and experiments.
     Backup(Backup),
     /// Give the fleet what a backup has and the fleet lacks.
     Restore(Restore),
@@ -572,7 +572,7 @@ pub(crate) struct Run {
 #[derive(Args, Debug)]
 pub(crate) struct Gate {
     /// The requests file: routes, actions, services, authentication and limits.
-    #[arg(value_name = "FILE", required_unless_present_any = ["to", "rate", "print"], conflicts_with_all = ["to", "rate", "print"])]
+    #[arg(value_name = "FILE")]
     pub(crate) file: Option<PathBuf>,
     /// In place of a file: forward all requests to this URL, HOST:PORT or local port. Repeat it for several servers.
     #[arg(long, value_name = "URL")]

@@ -42,7 +42,7 @@ pub(crate) enum ClientError {
     NoSocket(Address),
     /// The same, but a gate runs without a node.
     #[error(
-        "this gate has no fleet, and the command needs a node; start weir-node, or name a node with --address"
+        "this gate has no fleet, which the command needs; run it on a host of a fleet, or name one with --address"
     )]
     OnlyGate,
     /// Only the local daemon keeps locks and registrations.

@@ -63,6 +63,14 @@ impl Source {
         self.decode(self.read_bytes(most)?)
     }
 
+    /// Returns the kind that its name suggests.
+    pub(crate) fn kind_by_name(&self) -> Option<FileKind> {
+        match self {
+            Self::File(path) => FileKind::of_extension(path.extension()?.to_str()?),
+            Self::StandardInput => None,
+        }
+    }
+
     /// Returns the text in its bytes.
     pub(crate) fn decode(&self, bytes: Vec<u8>) -> Result<String, SourceError> {
         let name = self.to_string();
@@ -85,7 +93,7 @@ impl Source {
     }
 
     /// Returns the kind that its start shows, and a reader of all its bytes.
-    fn open_with_kind(&self) -> io::Result<(Option<FileKind>, Box<dyn io::Read>)> {
+    pub(crate) fn open_with_kind(&self) -> io::Result<(Option<FileKind>, Box<dyn io::Read>)> {
         let mut reader = self.open()?;
         let mut start = Vec::new();
         reader
@@ -96,17 +104,6 @@ impl Source {
             FileKind::of_start(&start),
             Box::new(io::Cursor::new(start).chain(reader)),
         ))
-    }
-
-    /// Opens a log, such as "an access log". Fails for a file of settings, whose every line would be skipped.
-    pub(crate) fn open_log(&self, title: &str) -> io::Result<Box<dyn io::Read>> {
-        match self.open_with_kind()? {
-            // The lines of a log may have customers and addresses too.
-            (None | Some(FileKind::Keys | FileKind::Overrides | FileKind::PrefixList), reader) => {
-                Ok(reader)
-            }
-            (Some(kind), _) => Err(io::Error::other(kind.in_place_of(title).to_string())),
-        }
     }
 
     /// Returns the kind of its text, which is the first of `expected` unless the text shows one. Fails for any other kind.

@@ -79,17 +79,21 @@ impl Files {
 
 #[test]
 fn a_valid_file_has_a_summary() {
-    let output = Files::new().check("good", &[]);
+    let files = Files::new();
+    let output = files.check("good", &[]);
     assert_eq!(output.status.code(), Some(0));
     assert_eq!(text(&output.stderr), "");
     assert_eq!(
         text(&output.stdout),
-        "LIMIT  PER  PROMISE  MODE       RATE  BURST  UNIT     FLOOR  RESERVED\n\
+        format!(
+            "LIMIT  PER  PROMISE  MODE       RATE  BURST  UNIT     FLOOR  RESERVED\n\
          dns    -    strict   enforce  100k/s  10.0k  packets  500/s     8.0 %\n\
          ping   -    local    enforce   100/s     10  packets      -         -\n\
          \n\
          FLOOR is the rate that each of up to 16 members may always admit; together they reserve RESERVED \
-         of the rate.\n"
+         of the rate.\n{}: ok\n",
+            files.path("good").display()
+        )
     );
 }
 
@@ -113,7 +117,7 @@ fn the_summary_of_keyed_limits_is_for_each_key() {
              \n\
              FLOOR is the rate that each of up to 16 members may always admit; together they reserve \
              RESERVED of the rate.\n\
-             RATE and BURST of a limit with PER are those of one prefix.\n",
+             RATE and BURST of a limit with PER are those of one prefix.\n{0}: ok\n",
             files.path("keyed").display()
         )
     );
@@ -313,11 +317,11 @@ fn wrong_usage_exits_with_two() {
 fn a_file_that_is_too_large_is_refused_early() {
     let files = Files::new();
     let path = files.path("large");
-    fs::write(&path, " ".repeat(64_000_001)).expect("a written file");
+    fs::write(&path, " ".repeat(32_000_001)).expect("a written file");
     let output = files.check("large", &[]);
     assert_eq!(output.status.code(), Some(2));
     assert!(
-        text(&output.stderr).contains("larger than 64000000 bytes"),
+        text(&output.stderr).contains("larger than 32000000 bytes"),
         "{output:?}"
     );
 }

@@ -22,7 +22,7 @@ const FILES: [(FileKind, &str, &str); 8] = [
     ),
     (
         FileKind::Node,
-        "fleet = 'edge'\ninterfaces = []\nnode = { name = 'a', id = '00000000-0000-0000-0000-000000000007' }\nzookeeper.servers = ['127.0.0.1:2181']\ngrpc.listen = '127.0.0.1:9946'\n",
+        "fleet = 'edge'\ninterfaces = []\nnode = { name = 'a', id = '00000000-0000-0000-0000-000000000007' }\nzookeeper.servers = '127.0.0.1:2181'\ngrpc.listen = '127.0.0.1:9946'\n",
         "`weir-node --config",
     ),
     (
@@ -42,7 +42,7 @@ const FILES: [(FileKind, &str, &str); 8] = [
     ),
     (
         FileKind::Overrides,
-        r#"{"customer": "partners/acme", "limits": {"a": {"rate": "7 requests/s"}}}"#,
+        r#"{"customer": "partners/acme", "limit": "a", "rate": "7 requests/s"}"#,
         "`weir customer",
     ),
     (
@@ -81,6 +81,25 @@ fn check_takes_every_kind_from_a_file_or_a_pipe() {
             &["\"ok\":false", &document, &format!("\"line\":{line},")],
         );
     }
+}
+
+#[test]
+fn the_name_decides_if_the_content_shows_no_kind() {
+    let directory = files();
+    for (name, text, code, expected) in [
+        ("a.keys", "", 0, "API keys with 0 entries"),
+        ("a.txt", "# none", 0, "a prefix list with 0 entries"),
+        ("b.txt", "version = 2", 0, "no [[limit]]"),
+        ("a.yaml", "domian: edge", 1, "domain"),
+        ("requests.customers", "# acme", 1, "JSON has no comments"),
+    ] {
+        fs::write(directory.path().join(name), text).unwrap();
+        weir_in(directory.path(), &format!("check {name}")).expect(code, &[expected]);
+    }
+    weir_in(directory.path(), "check requests").expect(
+        0,
+        &["would not start, since it cannot use requests.customers"],
+    );
 }
 
 #[test]
@@ -124,7 +143,9 @@ fn a_command_names_the_kind_of_a_wrong_file_and_its_command() {
         ("customer list --file", 1, "requests"),
         ("ban --for 1h --file", 1, "list"),
         ("restore", 1, ""),
-        ("usage", 1, "list overrides"),
+        ("usage", 1, ""),
+        ("replay requests --log", 1, ""),
+        ("experiment plan experiment --log", 1, ""),
         ("gate", 2, "requests"),
         ("gate requests --config", 2, "gate"),
         ("run --dry-run --iface lo", 2, "packets"),

@@ -35,7 +35,7 @@ fn status_prints_a_page() {
 answered by  host1 (198.18.1.1:7946)
 leader       host2 (198.18.2.1:7946), term 4
 zookeeper    connected for 2 min (198.18.0.10:2181)
-policy       version 3
+policy       revision 3 of the packet limits
 
 NODE   ADDRESS          STATE  ROLE    SHARE    POLICY  LAST REPORT
 host1  198.18.1.1:7946  live           granted       3    80 ms ago
@@ -280,7 +280,7 @@ fn apply_sends_the_document() {
     rate: 1000 packets/s → 2000 packets/s
     ports: (unset) → 53
 - old
-3 limits change; version 4 is in force
+3 limits change; revision 4 is in force
 "
     );
     let request = daemon.applied().expect("a request");

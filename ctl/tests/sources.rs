@@ -371,7 +371,7 @@ fn explain_shows_why_a_source_is_dropped() {
         output_of(&daemon, &ASK, 0),
         "\
 198.18.0.7 is being dropped at host1: clients drops ~4.50k of ~5.00k packets/s
-policy version 3, term 4; about 1 packet in 64 is sampled; drops are kept for 4.0 s
+policy revision 3, term 4; about 1 packet in 64 is sampled; drops are kept for 4.0 s
 
 LIMIT    MODE     COUNTED AS     MAY SEND    BURST  UNSPENT  LEASE LEFT  OFFERED  DROPPED  UNIT
 clients  enforce  198.18.0.7/32   500/key  100/key        -           -   ~5.00k   ~4.50k  packets/s

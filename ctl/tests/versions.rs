@@ -106,7 +106,7 @@ fn the_history_is_latest_first() {
     let daemon = Daemon::start();
     let (page, _) = said(&daemon, &["history"], 0);
     let rows: Vec<&str> = page.lines().collect();
-    assert!(rows[0].starts_with("VERSION"), "{page}");
+    assert!(rows[0].starts_with("REVISION"), "{page}");
     assert!(
         rows[1].contains('5') && rows[1].ends_with("in force, 42 s left to confirm"),
         "{page}"
@@ -263,7 +263,12 @@ fn changes_carry_their_author() {
     assert!(ada.name.starts_with("ada@") && !ada.certified, "{ada:?}");
     let root = applied([None, None, Some("root")]).expect("an author");
     assert!(root.name.starts_with("root@"), "{root:?}");
-    assert_eq!(applied([None, Some(""), None]), None);
+    let own = nix::unistd::User::from_uid(nix::unistd::getuid())
+        .unwrap()
+        .unwrap()
+        .name;
+    let unnamed = applied([None, Some(""), None]).expect("an author");
+    assert!(unnamed.name.starts_with(&format!("{own}@")), "{unnamed:?}");
     let long = "a".repeat(4_000);
     let long = applied([Some(&long), None, None]).expect("an author");
     assert_eq!(long.name.len(), 128);

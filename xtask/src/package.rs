@@ -143,10 +143,7 @@ impl Tree {
                 section.display(),
                 page.display()
             );
-            let mut gzip = Command::new("gzip");
-            gzip.args(["--best", "--no-name", "--stdout"]);
-            gzip.arg(pages.join(&page));
-            shell::output(gzip.stdout(File::create(self.place(&place)?)?))?;
+            self.compress(&pages.join(&page), &place)?;
         }
         fs::remove_dir_all(&pages)?;
         for (name, place) in COMPLETIONS {
@@ -176,7 +173,11 @@ impl Tree {
                 self.copy(file, &format!("usr/share/doc/weir/{file}"))?;
             }
         }
-        Ok(())
+        // Debian's policy has this name for release notes.
+        self.compress(
+            &shell::root().join("CHANGELOG.md"),
+            "usr/share/doc/weir/NEWS.gz",
+        )
     }
 
     fn add_deployment(&self) -> Result<()> {
@@ -263,6 +264,12 @@ impl Tree {
             }
         }
         Ok(())
+    }
+
+    fn compress(&self, source: &Path, place: &str) -> Result<()> {
+        let mut gzip = Command::new("gzip");
+        gzip.args(["--best", "--no-name", "--stdout"]).arg(source);
+        shell::output(gzip.stdout(File::create(self.place(place)?)?)).map(drop)
     }
 
     /// Copies a file of the workspace.

@@ -144,7 +144,18 @@ impl Node {
     /// Returns the body of a page such as `/metrics`; `None` unless its status is 200.
     #[must_use]
     pub fn page(&self, path: &str) -> Option<String> {
-        let response = http::get(self.http, path, &format!("Host: {}\r\n", self.http)).ok()?;
+        self.page_with(path, "")
+    }
+
+    /// Does the same with further lines of headers.
+    #[must_use]
+    pub fn page_with(&self, path: &str, headers: &str) -> Option<String> {
+        let response = http::get(
+            self.http,
+            path,
+            &format!("Host: {}\r\n{headers}", self.http),
+        )
+        .ok()?;
         (response.status == 200).then_some(response.body)
     }
 

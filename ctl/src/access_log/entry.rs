@@ -9,6 +9,7 @@ use std::{
 };
 
 use serde::Deserialize;
+use weir_language::FileKind;
 use weir_model::requests::RequestLimit;
 
 use crate::{log_time::Time, source::Source};
@@ -107,11 +108,12 @@ pub(crate) fn open(log: Option<&Source>) -> Result<Entries<impl BufRead + use<>>
     let default = Source::File(DEFAULT_LOG.into());
     let log = log.unwrap_or(&default);
     let advice = "name the file of the gate's `[log] access` with --log";
-    let reader = log
-        .open_log("an access log")
+    let (other_kind, reader) = log
+        .open_with_kind()
         .map_err(|error| format!("{log}: {error}; {advice}"))?;
     Ok(Entries {
         name: log.to_string(),
+        other_kind,
         log: BufReader::new(reader),
         waiting: BinaryHeap::new(),
         lines: 0,
@@ -123,6 +125,8 @@ pub(crate) fn open(log: Option<&Source>) -> Result<Entries<impl BufRead + use<>>
 pub(crate) struct Entries<R> {
     /// The name of the file, for messages.
     pub(crate) name: String,
+    /// The kind of file that it seems to be, which matters only if no line is an entry.
+    pub(crate) other_kind: Option<FileKind>,
     log: R,
     waiting: BinaryHeap<Reverse<Entry>>,
     /// The number of lines that were read.

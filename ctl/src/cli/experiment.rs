@@ -30,7 +30,7 @@ pub(crate) enum ExperimentCommand {
                       weir experiment plan checkout.toml --users 5000 --baseline 4%"
     )]
     Plan(Plan),
-    /// Start the experiment of a file, in the whole fleet or on a gate alone.
+    /// Start the experiment of a file, in the whole fleet or on a standalone gate.
     #[command(after_help = "Example: weir experiment start login.toml")]
     Start {
         /// The experiment file; - for standard input.
@@ -47,7 +47,7 @@ pub(crate) enum ExperimentCommand {
         #[arg(value_name = "NAME")]
         name: String,
     },
-    /// Make an arm the policy for all users, as a new version. A gate alone prints the edit for its file.
+    /// Make an arm the policy for all users, as a new revision. A standalone gate prints the edit for its file.
     #[command(after_help = "Example: weir experiment adopt login-20 twenty")]
     Adopt {
         /// The experiment's name.

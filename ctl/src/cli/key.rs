@@ -26,7 +26,7 @@ pub(crate) enum KeyCommand {
     /// List the API keys with their ids.
     #[command(after_help = "Example: weir key list --json | jq '.keys[].customer'")]
     List,
-    /// Revoke API keys. Within a second all gates answer them with 401.
+    /// Revoke API keys. Within a second all gates refuse them with 401.
     #[command(
         after_help = "Examples:\n  weir key revoke 3f2a9c01b7de    one key, by its id\n  \
                       weir key revoke partners acme   all keys of a customer"

@@ -12,6 +12,7 @@ use weir_model::{
 };
 use weir_proto::admin::v1;
 
+use self::other_kinds::at_start;
 use super::{WRONG_USAGE, experiment::shown::described, print_json};
 use crate::{
     FAILED, number,
@@ -19,6 +20,11 @@ use crate::{
     table::{Align, Cell, Table, Tone, output_has_colour},
     view::{Key, Summary},
 };
+
+/// Maximum number of errors on the screen. The last line counts all, and `--json` has all.
+const MAX_PRINTED_ERRORS: usize = 100;
+const ONLY_REQUEST_LIMITS: &str = "its limits count requests, so this is a requests file, which `weir apply` refuses without a route or an action; \
+    a packet limit has a rate like \"100 packets/s\"";
 
 /// Prints the problems of a file, or the limits of a valid one.
 pub(super) fn run(
@@ -57,6 +63,7 @@ fn read(file: &Source) -> Result<(FileKind, String), SourceError> {
     };
     Ok((
         kind.or_else(|| FileKind::of(&text))
+            .or_else(|| file.kind_by_name().filter(|_| !text.contains("version")))
             .unwrap_or(FileKind::Packets),
         text,
     ))
@@ -105,6 +112,13 @@ fn run_for_requests(file: &Source, text: &str, json: bool) -> anyhow::Result<Exi
     let mut outcome = requests::check(text, requests::Scope::Fleet);
     if outcome.value.is_some() && text.len() as u64 > MAX_FLEET_BYTES {
         outcome.problems.push(too_large(text.len(), "weir gate"));
+    }
+    if outcome.value.is_some() {
+        let lacks_routes = !requests::is_requests_file(text);
+        outcome
+            .problems
+            .extend(lacks_routes.then(|| at_start(Severity::Warning, ONLY_REQUEST_LIMITS)));
+        outcome.problems.extend(other_kinds::beside_requests(file));
     }
     let report = || RequestsReport {
         file: file.to_string(),
@@ -169,7 +183,12 @@ fn print<T>(
     if let Some(report) = report {
         print_json(&report)?;
     } else {
+        let mut errors = 0;
         for problem in &outcome.problems {
+            errors += usize::from(problem.severity == Severity::Error);
+            if errors > MAX_PRINTED_ERRORS {
+                break;
+            }
             println!("{file}:{problem}");
         }
         match &outcome.value {

@@ -13,19 +13,33 @@ pub(super) struct Generated {
     pub(super) messages: Vec<String>,
 }
 
+impl Generated {
+    fn refused(message: &str) -> Self {
+        Self {
+            text: None,
+            messages: vec![message.to_owned()],
+        }
+    }
+}
+
 /// Returns the file that forwards all requests to these servers, with this rate for each address.
 pub(super) fn requests_file(servers: &[String], rate: Option<&str>) -> Generated {
     let (urls, paths): (Vec<_>, Vec<_>) = servers
         .iter()
+        .flat_map(|list| list.split(','))
         .map(|server| url_and_path(server.trim()))
         .unzip();
     if paths.iter().any(|path| *path != paths[0]) {
-        return Generated {
-            text: None,
-            messages: vec![
-                "--to: the servers have different paths, expected the same one".to_owned(),
-            ],
-        };
+        return Generated::refused("--to: the servers have different paths, expected the same one");
+    }
+    if rate.is_some_and(|rate| {
+        ["burst", "delay", "zone"]
+            .iter()
+            .any(|word| rate.contains(word))
+    }) {
+        return Generated::refused(
+            "--rate: expected only a rate, like 10r/s; for a `burst` or a `wait`, save the file with --print and add them there",
+        );
     }
     let endpoints = Vec::from_iter(urls.iter().map(|url| quoted(url))).join(", ");
     let mut text = format!(
@@ -39,7 +53,7 @@ pub(super) fn requests_file(servers: &[String], rate: Option<&str>) -> Generated
     let lines_of_servers = text.lines().count();
     if let Some(rate) = rate.map(in_own_spelling) {
         // Months differ in length, so only a quota can have one.
-        let key = if rate.ends_with("month") {
+        let key = if rate.to_ascii_lowercase().ends_with("month") {
             "quota"
         } else {
             "rate"
@@ -107,12 +121,17 @@ fn in_own_spelling(rate: &str) -> String {
         .trim()
         .trim_start_matches("rate=")
         .trim_end_matches(';');
-    let Some((amount, period)) = rate.split_once('/') else {
+    let Some((amount, period)) = rate.split_once('/').or_else(|| rate.split_once(" per ")) else {
         return rate.to_owned();
     };
     let number = amount.strip_suffix('r').unwrap_or(amount).trim_end();
     match period {
-        _ if !number.ends_with(|last: char| last.is_ascii_digit()) => rate.to_owned(),
+        _ if !number
+            .trim_end_matches(['k', 'M', 'G'])
+            .ends_with(|last: char| last.is_ascii_digit()) =>
+        {
+            rate.to_owned()
+        }
         "m" if amount.ends_with('r') => format!("{number} requests/min"),
         _ => format!("{number} requests/{period}"),
     }
@@ -134,6 +153,11 @@ mod tests {
     #[test]
     fn usual_spellings_work() {
         for (server, rate, expected) in [
+            (
+                "9000, 9001",
+                "1k per day",
+                [":9000\", \"http://127.0.0.1:9001\"", "\"1k requests/day\""],
+            ),
             (
                 "127.0.0.1:9000",
                 "10r/s",
@@ -179,6 +203,7 @@ mod tests {
     #[test]
     fn an_error_names_its_option_and_the_right_spelling() {
         for (server, rate, option, advice) in [
+            ("9000", "10r/s burst=20", "--rate: ", "--print"),
             ("9000", "10", "--rate: ", "\"10 requests/s\""),
             ("9000", "10/m", "--rate: ", "\"10 requests/min\""),
             ("grpc://app:9000", "9/s", "--to: ", "\"h2c://app:9000\""),

@@ -36,6 +36,9 @@ pub(super) fn run(cli: &Cli, arguments: &cli::Replay, text: &str) -> anyhow::Res
         replay.request(&entry)?;
     }
     let outcome = replay.finish(entries.unreadable);
+    if let Some(kind) = entries.other_kind.filter(|_| outcome.requests == 0) {
+        anyhow::bail!("{log}: {}", kind.in_place_of("a gate's access log"));
+    }
     ensure!(
         outcome.requests > 0 || outcome.unreadable_lines == 0,
         "{log} is not a gate's access log, which has one JSON object a line in UTF-8, with a `time` like \

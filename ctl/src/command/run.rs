@@ -43,6 +43,10 @@ pub(super) fn node(cli: &Cli, arguments: &Run) -> anyhow::Error {
 
 /// Replaces this process by `weir-gate`. Returns only if that fails, or after `--print`.
 pub(super) fn gate(cli: &Cli, arguments: &Gate) -> anyhow::Result<ExitCode> {
+    if let Some(mistake) = mistake(arguments) {
+        eprintln!("weir: {mistake}");
+        return Ok(ExitCode::from(WRONG_USAGE));
+    }
     let mut command = daemons::command("weir-gate");
     if let Some(file) = &arguments.file {
         command.arg("--requests").arg(file);
@@ -65,6 +69,27 @@ pub(super) fn gate(cli: &Cli, arguments: &Gate) -> anyhow::Result<ExitCode> {
         command.arg("--config").arg(file);
     }
     Err(replace(cli, &mut command))
+}
+
+/// Returns the advice for a command line that has not exactly one of a file and `--to`.
+fn mistake(arguments: &Gate) -> Option<String> {
+    let file = arguments
+        .file
+        .as_ref()
+        .map(|file| file.display().to_string());
+    match (file, arguments.to.is_empty()) {
+        (None, true) => Some(
+            "expected a requests file, or options like `--to 127.0.0.1:9000 --rate 10r/s`"
+                .to_owned(),
+        ),
+        (Some(url), true) if url.contains("://") => Some(format!(
+            "{url} is a URL, expected a requests file; write `--to {url}`"
+        )),
+        (Some(file), false) => Some(format!(
+            "--to cannot be used with the file {file}; if that is a part of the rate, put the rate in quotation marks"
+        )),
+        _ => None,
+    }
 }
 
 fn print_file(cli: &Cli, text: &str) -> anyhow::Result<ExitCode> {

@@ -35,7 +35,9 @@ fn remedy(command: &Command, requests_file: Option<&str>) -> Option<String> {
     let with_file = match command {
         Command::Key(_) | Command::Customer(_) => format!("add --file {file}"),
         Command::Apply(_) => {
-            format!("save the change in {file}, which is in force within a second")
+            format!(
+                "save the change in {file}, which the gate follows, or start `weir run` for packet limits"
+            )
         }
         Command::Diff(_) => format!("`diff {file} NEW_FILE` shows the changes"),
         Command::Rollback(_) => {

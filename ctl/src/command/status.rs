@@ -3,6 +3,7 @@
 use std::{cell::LazyCell, process::ExitCode};
 
 use weir_proto::{admin::v1, gate::v1::FiguresQuestion};
+use weir_traffic::figures::Figures;
 
 use super::{ask, ask_requests_version, gates::Gates, print_json};
 use crate::{
@@ -70,13 +71,14 @@ fn of_gate(cli: &Cli, gates: &Gates) -> anyhow::Result<ExitCode> {
             .into_iter()
             .chain(rejected::of_gates(gates.figures()))
             .collect(),
+        warnings: failing_endpoints(gates.figures()),
         ..Status::from(v1::StatusReply::default())
     };
     if cli.json {
         print_json(&gates.beside(&status))?;
     } else {
         print!("{}", problem_lines(&status));
-        println!("answered by  a gate without a node");
+        println!("answered by  a gate without a fleet");
         println!(
             "policy       revision {} of the requests file",
             gate.version
@@ -85,6 +87,20 @@ fn of_gate(cli: &Cli, gates: &Gates) -> anyhow::Result<ExitCode> {
         gates.print_limits();
     }
     Ok(exit_code(&status))
+}
+
+/// Returns a warning for each service with an endpoint that fails. The gate itself works, so that is no problem of its own.
+fn failing_endpoints(figures: &Figures) -> Vec<String> {
+    let warnings = figures.services.iter().filter_map(|(name, service)| {
+        let (url, cause) = service
+            .endpoints
+            .iter()
+            .find_map(|(url, endpoint)| Some((url, endpoint.failure.as_ref()?)))?;
+        Some(format!(
+            "the endpoint {url} of the service {name} is failing: {cause}; check that server"
+        ))
+    });
+    warnings.collect()
 }
 
 fn exit_code(status: &Status) -> ExitCode {

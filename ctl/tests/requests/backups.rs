@@ -211,7 +211,8 @@ fn data_is_replaced_only_by_force_and_never_by_a_bad_file() {
             backup.replace("\"version\": 1", "\"version\": 2"),
             "newer version of Weir",
         ),
-        (limits(1), "not a file from `weir backup`"),
+        (limits(1), "a packet limits file, expected a backup"),
+        ("{}".to_owned(), "not a file from `weir backup`"),
     ] {
         with_file(&node, "restore - --force", &bad).expect(1, &[expected, "nothing was changed"]);
     }

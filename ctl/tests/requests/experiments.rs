@@ -60,7 +60,7 @@ fn a_file_is_checked_without_a_fleet() {
         run(words, &short).fails_with("a.toml:8:10: error: the length is \"5min\"");
     }
     for words in ["apply a.toml", "apply a.toml --to 10%"] {
-        run(words, LOGIN).fails_with("`weir experiment start` starts it");
+        run(words, LOGIN).fails_with("`weir experiment start FILE` starts it");
     }
     run("experiment start a.toml", REQUESTS).fails_with("`weir apply FILE --to 10%`");
     for words in [

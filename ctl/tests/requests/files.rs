@@ -60,11 +60,10 @@ fn a_file_with_errors_goes_no_further() {
 }
 
 #[test]
-fn a_host_file_is_named_as_one() {
-    let directory = with_edge(include_str!("../../../deploy/examples/gate.toml"));
-    let checked = weir_in(directory.path(), "check edge.toml");
-    assert!(checked.output.contains(": 1 error,"), "{}", checked.output);
-    checked.fails_with("weir-gate --check");
+fn a_gate_file_is_checked_with_the_files_that_it_names() {
+    let directory = with_edge("[https]\nlisten = '[::]:443'\ncertificates = '/nonexistent'");
+    weir_in(directory.path(), "check edge.toml")
+        .expect(1, &["error: /nonexistent: No such file", ": 1 error,"]);
 }
 
 #[test]
@@ -213,7 +212,8 @@ fn a_replay_applies_costs_plans_windows_and_slots() {
         text.contains("6 of 30 requests would have been limited"),
         "{text}"
     );
-    weir_in(directory.path(), "replay edge.toml --log edge.toml")
+    fs::write(directory.path().join("other.log"), "GET / 200\n").unwrap();
+    weir_in(directory.path(), "replay edge.toml --log other.log")
         .fails_with("is not a gate's access log");
 }
 

@@ -7,11 +7,20 @@ use weir_testkit::{Gate, Node, Options, Ran, Signal, ZooKeeperServer, http, wait
 use super::support::{document, service, weir, weir_in, with_file};
 
 const TOKEN: &str = "0123456789abcdef0123456789abcdef";
-/// An edit that no reader accepts.
-const BAD: &str = "<b>\n<b>";
+/// An edit that no reader accepts, and that must not be shown.
+const BAD: &str = "\"hush\"\n<b>";
 /// The public key of RFC 8037, appendix A.2.
 const JWKS: &str =
     r#"{"keys":[{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}"#;
+
+fn bad_edit(file: &Path) -> &'static str {
+    match file.extension().and_then(|end| end.to_str()) {
+        Some("toml") => "password = hush",
+        // A descriptor file has no secrets, so its errors may quote it.
+        Some("yaml") => "<b>",
+        _ => BAD,
+    }
+}
 
 fn series(path: &Path) -> String {
     format!("weir_file_rejected{{file=\"{}\"}}", path.display())
@@ -23,6 +32,7 @@ fn each_file_of_a_gate_shows_until_it_is_repaired() {
     let path = |name: &str| directory.path().join(name);
     weir_in(directory.path(), "cert ca --out sites").text();
     fs::rename(path("sites/ca.pem"), path("sites/ca.crt")).unwrap();
+    fs::copy(path("sites/ca.crt"), path("ca.pem")).unwrap();
     fs::create_dir(path("descriptors")).unwrap();
     for (name, text) in [
         ("secret", "a"),
@@ -39,6 +49,10 @@ fn each_file_of_a_gate_shows_until_it_is_repaired() {
     let requests = document(service(), "{secret:secret}")
         .replace("[\"partners\"]", "['partners', 'users']")
         + &issuer;
+    let requests = format!(
+        "{requests}\n[[service]]\nname = 'idle'\nendpoints = 'https://127.0.0.1:1'\ntls.ca_file = {:?}",
+        path("ca.pem")
+    );
     let gate = Gate::alone(&requests, |launcher| {
         launcher.set_path("secrets", directory.path());
         launcher.set_path("admin.token_file", &path("token"));
@@ -55,6 +69,7 @@ fn each_file_of_a_gate_shows_until_it_is_repaired() {
             "secret",
             "token",
             "jwks",
+            "ca.pem",
             "sites/ca.crt",
             "descriptors/a.yaml",
         ]
@@ -77,7 +92,9 @@ fn each_file_of_a_gate_shows_until_it_is_repaired() {
     status().text();
 
     let good = Vec::from_iter(files.iter().map(|file| fs::read(file).unwrap_or_default()));
-    files.iter().for_each(|file| fs::write(file, BAD).unwrap());
+    files
+        .iter()
+        .for_each(|file| fs::write(file, bad_edit(file)).unwrap());
     wait_for(1);
     let problems = status();
     let pages = ["/requests", "/changes"].map(|page| {
@@ -90,6 +107,7 @@ fn each_file_of_a_gate_shows_until_it_is_repaired() {
         .body
     });
     problems.expect(1, &["not in force: line 1, column "]);
+    assert!(!problems.printed().contains("hush") && !pages.concat().contains("hush"));
     for label in labels.iter().map(|label| label.display()) {
         problems.expect(1, &[&format!("the gate rejected {label} ")]);
         assert!(
@@ -128,13 +146,14 @@ fn every_node_of_a_fleet_shows_the_files_of_the_others() {
     gate.wait_until_ready();
 
     fs::write(&token, BAD).unwrap();
+    let gate_file = fs::read(gate.path("gate.toml")).unwrap();
     fs::write(gate.path("gate.toml"), "wrkers = 1").unwrap();
     gate.process.signal(Signal::SIGHUP);
     let of_node = "the node of other has rejected an edited file";
     for (node, expected) in [
         (&leader, of_node),
         (&leader, "the gate of other rejected"),
-        (&leader, "`workers`? (the corrected file needs a reload)"),
+        (&leader, "the reload has failed"),
         (&other, &format!("this node rejected {}", token.display())),
     ] {
         wait_until(expected, || {
@@ -144,12 +163,13 @@ fn every_node_of_a_fleet_shows_the_files_of_the_others() {
     assert_eq!(gate.metric(&series(&gate.path("gate.toml"))), 1);
     assert!(
         other
-            .page("/metrics")
+            .page_with("/metrics", &format!("authorization: Bearer {TOKEN}\r\n"))
             .unwrap()
             .contains(&format!("{} 1", series(&token)))
     );
     fs::write(&token, TOKEN).unwrap();
-    wait_until("the node accepts the file", || {
-        !weir(&leader, "status").printed().contains(of_node)
+    fs::write(gate.path("gate.toml"), gate_file).unwrap();
+    wait_until("the files are accepted", || {
+        !weir(&leader, "status").printed().contains("rejected")
     });
 }

@@ -89,8 +89,8 @@ fn beside_a_standalone_gate_each_command_names_its_remedy() {
         ("rollback", 1, "undo the edit"),
         ("history", 1, "\"Changes\""),
         ("explain 192.0.2.1", 1, "--client ADDRESS"),
-        ("ban 192.0.2.1 --for 1h", 1, "needs a node"),
-        ("lock a -- true", 69, "needs a node"),
+        ("ban 192.0.2.1 --for 1h", 1, "which the command needs"),
+        ("lock a -- true", 69, "which the command needs"),
     ] {
         // The mount hides a node that runs on this machine.
         let mut weir = Command::new("unshare");

@@ -29,8 +29,10 @@ fn a_gate_alone_shows_who_is_refused_and_which_route_fails() {
     browser.shows("Requests\n115\n");
     fs::write(gate.path("edge.toml"), scene::changed(&requests)).unwrap();
     scene::check_commands(&weir);
-    Ran::of(&mut weir(&["status"]))
-        .expect(0, &["a gate without a node", "\norders ", "\neach-client "]);
+    Ran::of(&mut weir(&["status"])).expect(
+        0,
+        &["a gate without a fleet", "\norders ", "\neach-client "],
+    );
     let socket = gate.path("weir-gate.sock");
     let top = Tmux::at(socket.to_str().unwrap(), "gate", (80, 24), "top");
     top.screen(|screen| {

@@ -24,4 +24,5 @@ fn explain_names_the_failure_of_an_only_endpoint_until_it_responds() {
     let json = Ran::of(&mut gate.weir(&["explain", "GET", "http://shop/stock", "--json"])).json();
     assert_eq!(json["endpoints"][0]["standing"], "healthy", "{json}");
     assert_eq!(json["endpoints"][0]["failure"], "connection refused");
+    Ran::of(&mut gate.weir(&["status"])).expect(0, &["WARNING", "is failing: connection refused"]);
 }

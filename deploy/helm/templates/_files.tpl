@@ -139,7 +139,7 @@ ConfigMap changes late, so other values give other names.
 weir-limits-{{ list .Values .Chart.Version (.Files.Get "scripts/apply.sh") | toJson | sha256sum | trunc 8 }}
 {{- end }}
 
-{{/* The volumes with the files that a node file and a gate's host file refer to. */}}
+{{/* The volumes with the files that a node file and a gate file refer to. */}}
 {{- define "weir.volumesOfHostFiles" -}}
 - name: machine-id
   hostPath: { path: /etc/machine-id, type: File }

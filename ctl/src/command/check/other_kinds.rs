@@ -10,7 +10,7 @@ use std::{
 use weir_language::{FileKind, Outcome, Problem, Severity, json_lines, prefix_list};
 use weir_model::requests::{ApiKey, Override};
 
-use crate::{command::backup, daemons, source::Source};
+use crate::{command::backup, daemons, records_file::RecordsFile, source::Source};
 
 /// Returns the problems of a file. The value of a valid one is a summary in whole lines.
 pub(super) fn check(
@@ -46,6 +46,28 @@ pub(super) fn check(
         ),
         Err(problems) => outcome(None, problems),
     })
+}
+
+/// Returns a warning for each file beside a requests file with which `weir gate` would not start.
+pub(super) fn beside_requests(file: &Source) -> Vec<Problem> {
+    let Source::File(path) = file else {
+        return Vec::new();
+    };
+    let errors = [
+        RecordsFile::of_keys(path)
+            .ok()
+            .and_then(|keys| keys.read().err()),
+        RecordsFile::of_overrides(path)
+            .ok()
+            .and_then(|overrides| overrides.read().err()),
+    ];
+    let warning = |error| {
+        at_start(
+            Severity::Warning,
+            &format!("`weir gate` would not start, since it cannot use {error:#}"),
+        )
+    };
+    errors.into_iter().flatten().map(warning).collect()
 }
 
 fn records<T: json_lines::Record>(text: &str) -> Result<usize, Vec<Problem>> {
@@ -151,7 +173,7 @@ fn problem(line: &str, file: &str) -> Option<Problem> {
     })
 }
 
-fn at_start(severity: Severity, message: &str) -> Problem {
+pub(super) fn at_start(severity: Severity, message: &str) -> Problem {
     Problem {
         line: 1,
         column: 1,

@@ -60,8 +60,12 @@ pub(super) fn run(cli: &Cli, plan: &Plan) -> anyhow::Result<ExitCode> {
                 Err(error) => return wrong_usage(error + own.map_or("", |_| WITHOUT_LOG)),
             };
             let log = entries.name.clone();
+            let other_kind = entries.other_kind;
             let (tally, time) =
                 access_log::tally(&experiment, entries).with_context(|| log.clone())?;
+            if let Some(kind) = other_kind.filter(|_| tally.total(0, Counter::Requests) == 0) {
+                bail!("{log}: {}", kind.in_place_of("a gate's access log"));
+            }
             by_traffic(&experiment, plan, &Traffic { log, tally, time })?
         }
     };

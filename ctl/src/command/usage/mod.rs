@@ -18,13 +18,20 @@ use totals::Totals;
 
 pub(super) fn run(cli: &Cli, arguments: &Usage) -> anyhow::Result<ExitCode> {
     let mut totals = Totals::new(arguments.month);
+    let mut mistaken = None;
     for file in &arguments.files {
         let name = printable(&file.to_string());
         let skip = |line, reason: &str| eprintln!("{name}:{line}: skipped: {}", printable(reason));
-        let read = file
-            .open_log("usage records")
-            .and_then(|lines| totals.read(BufReader::new(lines), skip));
+        let read = file.open_with_kind().and_then(|(kind, lines)| {
+            mistaken = mistaken.or(kind.zip(Some(file)));
+            totals.read(BufReader::new(lines), skip)
+        });
         read.with_context(|| format!("cannot read {name}"))?;
+    }
+    if let Some((kind, file)) =
+        mistaken.filter(|_| !totals.has_records() && totals.lines.broken_lines > 0)
+    {
+        anyhow::bail!("{file}: {}", kind.in_place_of("usage records"));
     }
     ensure!(
         totals.has_records() || totals.lines.broken_lines == 0,
