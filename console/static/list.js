@@ -118,6 +118,8 @@ export class List {
   }
 
   draw() {
+    // Before the first data, the list is not known to be empty.
+    if (!this.order) return;
     const height = this.rowHeight();
     this.body.style.height = `${this.shown.length * height}px`;
     this.empty.textContent = this.shown.length ? "" : this.filter ? "No name matches." : this.none;

@@ -52,7 +52,7 @@ function bar(cell, of, isOver, isBlock) {
   }
   mark.firstChild.style.width = `${Math.min(100, of * 100).toFixed(1)}%`;
   mark.hidden = isBlock || of === null;
-  const percent = isBlock ? "–" : of === null ? "per key" : of > 9.995 ? "> 999 %" : `${Math.round(of * 100)} %`;
+  const percent = isBlock || of === 0 ? "–" : of === null ? "per key" : of > 9.995 ? "> 999 %" : `${Math.round(of * 100)} %`;
   write(cell.lastChild, percent);
   cell.classList.toggle("over", isOver);
 }
@@ -189,7 +189,8 @@ function lease({ moving: [, , , , left, onFloor, isLive] }) {
 const shareColumns = (first) => explained([
   first,
   { title: "Share", className: "number share", order: ({ moving }) => moving[0],
-    fill: (cell, { fixed, moving }) => write(cell, fixed[6] ? "block" : quietly(moving[0]), `cell number share ${fixed[6] ? "" : rateLook(moving[0])}`) },
+    fill: (cell, { fixed, moving }) => write(cell, fixed[6] ? "block" : fixed[5] ? `${short(moving[0])}/key` : quietly(moving[0]),
+      `cell number share ${fixed[5] || fixed[6] ? "" : rateLook(moving[0])}`) },
   number("Floor", ({ fixed }) => fixed[4]),
   number("Offered", ({ moving }) => moving[1]),
   number("Admitted", ({ moving }) => moving[2]),
@@ -350,7 +351,7 @@ async function past(name, chart) {
   chart.update([times.slice(Math.max(0, first - 1)), rates.slice(Math.max(0, first - 1))]);
   table(at("minutes"), ["Minute", "Share", "Offered", "Admitted", "Dropped packets"], minutes.map((minute) => [
     minute.ago === 0 ? "this" : `−${minute.ago}`,
-    minute.least === minute.most ? short(minute.most) : `${short(minute.least)}–${short(minute.most)}`,
+    minute.least === minute.most ? quietly(minute.most) : `${short(minute.least)}–${short(minute.most)}`,
     quietly(minute.offered),
     quietly(minute.admitted),
     minute.dropped.map(([reason, packets]) => `${short(packets)} ${REASONS[reason] ?? reason}`).join(", ") || "–",

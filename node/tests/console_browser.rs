@@ -340,6 +340,9 @@ async fn the_console_works_on_a_phone() {
              .map((cell) => parseFloat(getComputedStyle(cell).fontSize)))",
         );
         assert!(smallest.as_f64().unwrap() >= 11.0, "{smallest} px is too small to read");
+        let cut = "[...document.querySelectorAll('.rows .cell:is(.budget, .offered, .admitted, .dropped)')]\
+            .filter((cell) => !cell.clientHeight || cell.scrollWidth > cell.clientWidth).length";
+        assert_eq!(browser.value(cut), 0, "every card shows its numbers");
         let high = browser.value("document.querySelector('.rows .row').offsetHeight");
         assert!(high.as_u64().unwrap() >= 44, "{high} px is too small to tap");
         browser.click(".rows .row");

@@ -74,8 +74,8 @@ impl View {
                 div { (self.failures(figures)) }
                 (charts("all", TRAFFIC))
             }
-            div { (self.routes(figures.routes.iter())) }
-            div { (self.keys(figures.limits.iter().filter(|(_, limit)| !limit.is_shadow), KEYS_OF_ALL_LIMITS)) }
+            div #routes { (self.routes(figures.routes.iter())) }
+            div #clients { (self.keys(figures.limits.iter().filter(|(_, limit)| !limit.is_shadow), KEYS_OF_ALL_LIMITS)) }
             div { (self.limits(figures.limits.iter())) }
             div { (self.actions(figures)) }
             div { (self.services(figures)) }

@@ -80,10 +80,11 @@ impl View {
         }
     }
 
-    /// Returns a cell, which has the class `tone` unless it is 0.
+    /// Returns a cell, which has the class `tone` unless it is 0. A `sum` keeps it, so that each card has a number.
     pub(super) fn cell(&self, count: Count, tone: &str) -> Markup {
         html! {
             @if self.amount(count) > 0.0 { td.number.rate[!self.has_totals].(tone) { (self.shown(count)) } }
+            @else if tone == "sum" { td.number.zero.sum { (NOTHING) } }
             @else { (empty_cell()) }
         }
     }

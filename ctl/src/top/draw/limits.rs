@@ -41,7 +41,7 @@ fn columns(screen: &Screen) -> [Column; 15] {
     let trend = (12 + MIN_BUDGET_WIDTH - budget).max(5);
     [
         Column::text("", 1, 1, 0),
-        Column::text("LIMIT", 16, 40, 0),
+        Column::text("LIMIT", 13, 40, 0),
         Column::number("BUDGET", budget, 0),
         Column::number("OFFERED", 7, 0),
         Column::number("ADMITTED", 8, 2),

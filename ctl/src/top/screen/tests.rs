@@ -153,6 +153,8 @@ pub(in crate::top) fn fleet() -> Overview {
 /// Returns a screen with this fleet, after some ticks.
 pub(in crate::top) fn shown(theme: Theme) -> Screen {
     let mut screen = Screen::new(theme, Duration::from_secs(1), None);
+    // The screen opens during the flood, so the cursor is on that limit.
+    screen.observe(fleet(), false);
     for tick in 0..40 {
         let mut fleet = fleet();
         let wave = f64::from(tick % 10) / 10.0;
