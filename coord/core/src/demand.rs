@@ -48,8 +48,10 @@ struct Reading {
 /// The rates between the two latest reports, in units per second.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Rates {
-    /// Traffic that arrived.
+    /// Traffic that arrived, averaged over several reports while it is light.
     pub offered: UnitsPerSecond,
+    /// The same without the average, so that `admitted` and `dropped` are parts of it.
+    pub arrived: UnitsPerSecond,
     /// Traffic that was admitted.
     pub admitted: UnitsPerSecond,
     /// Traffic that this limit dropped.
@@ -99,6 +101,7 @@ impl Meter {
             self.last = Some(last);
             return;
         }
+        let has_drops_elsewhere = now.dropped_elsewhere() != last.dropped_elsewhere();
         let last = previous_report
             .filter(|previous_report| {
                 self.is_measured && last.at < *previous_report && *previous_report < now.at
@@ -142,7 +145,12 @@ impl Meter {
         self.follow_unusable(offered.0.saturating_sub(needed), elapsed);
         let usable = UnitsPerSecond(steady.0.saturating_sub(self.unusable));
         self.rates = Rates {
-            offered: steady,
+            offered: steady, // Each counter has its own prediction, whose errors must not look like drops by other limits.
+            arrived: if has_drops_elsewhere {
+                offered
+            } else {
+                UnitsPerSecond(admitted.0.saturating_add(dropped.0))
+            },
             admitted,
             dropped,
             demand: if dropped.0 > 0 {
@@ -261,6 +269,12 @@ impl Meter {
 }
 
 impl Reading {
+    const fn dropped_elsewhere(self) -> u64 {
+        self.offered
+            .wrapping_sub(self.admitted)
+            .wrapping_sub(self.dropped)
+    }
+
     fn is_within(&self, other: Self, tolerance: u64) -> bool {
         self.offered.abs_diff(other.offered) <= tolerance
             && self.admitted.abs_diff(other.admitted) <= tolerance
@@ -339,6 +353,30 @@ mod tests {
         }
         let rate = meter.rates().demand.0 >> 10;
         assert!((1..=3).contains(&rate), "two a second, measured {rate}");
+    }
+
+    #[test]
+    fn light_and_uneven_traffic_is_the_sum_of_its_parts() {
+        let mut meter = Meter::default();
+        for (at, offered) in [(100, 0), (200, 5), (300, 5), (900, 19), (1_000, 20)] {
+            meter.observe_after(
+                Some(ms(at - 100)),
+                ms(at),
+                &report(offered, offered / 2, 0),
+                SCALE,
+            );
+            let rates = meter.rates();
+            assert_eq!(rates.arrived.0, rates.admitted.0 + rates.dropped.0, "{at}");
+        }
+        meter.observe(
+            ms(1_100),
+            &LimitReport {
+                offered: 23,
+                ..report(20, 10, 0)
+            },
+            SCALE,
+        );
+        assert_eq!(meter.rates().arrived.0 >> 10, 30);
     }
 
     /// Two meters with different histories agree after one row that follows a long gap.

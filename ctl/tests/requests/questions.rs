@@ -76,7 +76,7 @@ fn a_gate_without_a_node_answers_its_user() {
             .lines()
             .map(|line| line.split(", restored in ").next().unwrap());
         let expected = [
-            "route     closed, in revision 1 of the policy",
+            "route     closed, in revision 1 of the requests file",
             "client    partners/acme",
             "limit     address (1 requests/day) admits: costs 1, 9000 of 9000 left for 2001:db8::/64",
             "limit     customer (1 requests/day) admits: costs 1, 1 of 2 left for partners/acme,closed",

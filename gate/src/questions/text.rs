@@ -19,7 +19,7 @@ pub(super) fn page(explanation: &Explanation) -> String {
     let route = explanation.route.as_deref().unwrap_or("none");
     let mut rows = vec![(
         "route",
-        format!("{route}, in revision {policy_version} of the policy"),
+        format!("{route}, in revision {policy_version} of the requests file"),
     )];
     rows.extend(admission.ban.map(|ban| {
         let (prefix, seconds) = (ban.prefix, ban.left_ms().div_ceil(1_000));

@@ -2,10 +2,7 @@
 
 use std::time::Duration;
 
-use weir_coord_core::{
-    demand::Rates,
-    leader::{MemberView, ShareView},
-};
+use weir_coord_core::leader::{MemberView, ShareView};
 use weir_model::{
     Amount, Limit, UnitsPerSecond,
     policy::{Mode, OnExpiry},
@@ -105,7 +102,7 @@ impl Sums {
         let Some(heard) = member.report_age else {
             return;
         };
-        self.offered += per_second(offered(&share.rates));
+        self.offered += per_second(share.rates.arrived);
         self.admitted += per_second(share.rates.admitted);
         self.dropped += per_second(share.rates.dropped);
         self.nodes += 1;
@@ -166,12 +163,4 @@ pub(super) fn limit_status(limit: &Limit, sums: &Sums, is_over_budget: bool) -> 
         largest_excess: sums.kept,
         ..v1::LimitStatus::default()
     }
-}
-
-/// Returns the offered rate for operators. The meter averages it while traffic is light, so after a rise it would lag behind
-/// its own parts.
-pub(super) fn offered(rates: &Rates) -> UnitsPerSecond {
-    rates.offered.max(UnitsPerSecond(
-        rates.admitted.0.saturating_add(rates.dropped.0),
-    ))
 }

@@ -703,7 +703,7 @@ impl View<'_> {
             rate: per_second(limit.budget.rate),
             share: per_second(kept.unwrap_or(held.rate)),
             floor: per_second(limit.floor.rate),
-            offered: per_second(super::sums::offered(&share.rates)),
+            offered: per_second(share.rates.arrived),
             admitted: per_second(share.rates.admitted),
             dropped: per_second(share.rates.dropped),
             lease_left_ms: (is_leased && !is_endless(share.held.lease_left)).then(|| millis(left)),
