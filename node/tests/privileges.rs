@@ -141,10 +141,16 @@ fn dropped(host: &Host) -> f64 {
 fn the_running_daemon_has_no_privileges() {
     let host = Host::new();
     // Supplementary groups, as after a login, which the daemon must drop.
-    let daemon = started(&host, &["--groups=0,4"], &node_file(&host, ""));
+    let mut command = host.command_as(&["--groups=0,4"], &["--config", &node_file(&host, "")]);
+    command.env("RUST_LOG", "info,weir_node::privileges=debug");
+    let daemon = host.start_command(command);
+    daemon.wait_for_log("enforcing");
     assert_unprivileged(daemon.process(), default_account());
     let log = daemon.log();
-    assert!(log.contains("load=Operation not permitted"), "{log}");
+    let proof = log
+        .lines()
+        .find(|line| line.contains("refusal=Operation not permitted"));
+    assert!(proof.is_some_and(|line| line.contains("DEBUG")), "{log}");
     daemon.signal(libc::SIGTERM);
     daemon.ended().expect(0, &["stopped"]);
 }

@@ -145,8 +145,7 @@ fn a_gate_alone_reaches_a_verdict_across_reloads() {
         lines.find(|line| line.contains("latency") && !is_pointer(line)),
         None
     );
-    // An update of the page can move the element away from a pointer.
-    browser.value("document.querySelector('summary').click()");
+    browser.click(".experiment > details > summary");
     browser.shows("latency p99");
 
     let printed = Ran::of(&mut weir(&[

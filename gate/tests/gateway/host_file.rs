@@ -201,7 +201,7 @@ fn errors_have_a_place_and_a_suggestion() {
             "requests = \"DIR/none.toml\"",
             &["none.toml: error: cannot read"],
         ),
-        ("requests = \"/dev/zero\"", &["larger than 16 MiB"]),
+        ("requests = \"/dev/zero\"", &["larger than 32000000 bytes"]),
         (
             "https = { listen = \"[::]:443\", certificates = \"DIR/none\" }",
             &["DIR/none"],

@@ -17,6 +17,8 @@ const LONG_RUNNING: [(&str, &str); 3] = [
     ("weir gate ", "curl --fail 127.0.0.1:9601/readyz"),
     ("python3 -m http.server ", "curl --fail 127.0.0.1:9000"),
 ];
+/// Options with which those commands exit by themselves.
+const ONLY_PRINTING: [&str; 2] = [" --print", " --dry-run"];
 /// Commands before which a document tells its reader to press Ctrl-C.
 const AFTER_INTERRUPTION: [&str; 1] = ["ip link delete "];
 /// Ends the commands that are still running.
@@ -117,9 +119,10 @@ impl Drop for Shell {
 }
 
 fn typed(command: &str) -> String {
+    let ends_at_once = ONLY_PRINTING.iter().any(|option| command.contains(option));
     let endless = LONG_RUNNING
         .iter()
-        .find(|(begin, _)| command.starts_with(begin) && !command.contains(" --print"));
+        .find(|(begin, _)| command.starts_with(begin) && !ends_at_once);
     if let Some((_, ready)) = endless {
         return format!(
             "eval {command}' &'\njob=$!; going_on=\"$going_on $job\"\n\

@@ -11,7 +11,7 @@ use weir_ratelimit::wire::ratelimit::{
     rate_limit_service_client::RateLimitServiceClient,
 };
 
-use super::support::{EnvoyConfig, Server, http, in_one_window, limits, request};
+use super::support::{EnvoyConfig, Server, http, in_one_window, limits, request, until};
 
 const MONTH: i32 = 5;
 const YEAR: i32 = 6;
@@ -561,7 +561,7 @@ async fn the_debug_log_explains_each_descriptor() {
     for request in [known, unknown] {
         server.ask(request).await.unwrap();
     }
-    let log = server.log();
+    // A thread writes the log, so a line may follow its response.
     for words in [
         r#"OVER_LIMIT for domain "edge"; descriptor (nine="a") hits=1: limit [edge.nine: unit=YEAR"#,
         "] has 8 left;",
@@ -573,6 +573,6 @@ async fn the_debug_log_explains_each_descriptor() {
         "override [unit=YEAR requests_per_unit=1] has 0 left",
         r#""other\n"; descriptor (k="two\nlines") hits=1: no limit, because the domain is unknown"#,
     ] {
-        assert!(log.contains(words), "{words} is not in {log}");
+        until(words, async || server.log().contains(words)).await;
     }
 }
