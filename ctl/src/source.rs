@@ -108,12 +108,13 @@ impl Source {
 
     /// Returns the kind of its text, which is the first of `expected` unless the text shows one. Fails for any other kind.
     pub(crate) fn kind_among(&self, text: &str, expected: &[FileKind]) -> anyhow::Result<FileKind> {
+        if let Some(kind) = FileKind::of(text).filter(|kind| expected.contains(kind)) {
+            return Ok(kind);
+        }
         if let Some(mismatch) = FileKind::mismatch(text, expected) {
             anyhow::bail!("{self}: {mismatch}");
         }
-        Ok(FileKind::of(text)
-            .filter(|kind| expected.contains(kind))
-            .unwrap_or(expected[0]))
+        Ok(expected[0])
     }
 
     fn read_rest(

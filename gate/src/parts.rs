@@ -153,20 +153,14 @@ impl RunningGate {
             .as_ref()
             .map(|service| service.paths(&question.descriptor_limits));
         let sampler = self.sampler.clone();
-        let (mut figures, rejected_files) = in_background(move || {
-            (
-                sampler.figures(&question, problem),
-                weir_console::rejected_files(),
-            )
-        })
-        .await;
+        let mut figures = in_background(move || sampler.figures(&question, problem)).await;
         figures.descriptor_limits = paths.unwrap_or_default();
         if let Some(gate) = figures.gates.first_mut() {
             gate.requests_file = self
                 .requests_file
                 .as_ref()
                 .map(|path| path.display().to_string());
-            gate.rejected_files = rejected_files;
+            gate.rejected_files = weir_console::rejected_files();
         }
         figures
     }

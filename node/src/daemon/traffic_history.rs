@@ -61,8 +61,11 @@ pub(super) struct Step {
 impl Step {
     /// Returns the offered, the admitted and the dropped tokens per second.
     pub(super) fn rates(&self) -> [f64; 3] {
-        [self.offered, self.admitted, self.dropped]
-            .map(|tokens| tokens as f64 / self.seconds.max(f64::MIN_POSITIVE))
+        [self.offered, self.admitted, self.dropped].map(|tokens| self.per_second(tokens))
+    }
+
+    fn per_second(&self, tokens: u64) -> f64 {
+        tokens as f64 / self.seconds.max(f64::MIN_POSITIVE)
     }
 
     pub(super) fn tally(&self) -> Tally {
@@ -73,10 +76,7 @@ impl Step {
             ("dropped", self.dropped),
             ("dropped_elsewhere", elsewhere),
         ];
-        Tally::of(
-            columns
-                .map(|(name, tokens)| (name, tokens as f64 / self.seconds.max(f64::MIN_POSITIVE))),
-        )
+        Tally::of(columns.map(|(name, tokens)| (name, self.per_second(tokens))))
     }
 }
 
