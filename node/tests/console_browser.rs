@@ -104,6 +104,35 @@ async fn a_request_between_two_pages_is_repeated() {
 }
 
 #[tokio::test]
+async fn a_click_follows_a_row_that_a_notice_moves() {
+    let served = serve(FLEET, None, OFTEN).await;
+    in_browser(move |browser| {
+        browser.looks(1440, 900, "light");
+        let row = ".rows .row:nth-child(5)";
+        let add_notice = "document.querySelector('main').style.paddingTop = '120px'";
+        // The page moves just after the row was measured, or while the button is down.
+        let moves = [
+            format!("row.scrollIntoView = () => queueMicrotask(() => {add_notice})"),
+            format!("addEventListener('mousedown', () => {add_notice})"),
+        ];
+        for script in moves {
+            browser.open(&format!("http://{}/", served.address));
+            browser.until(MANY_ROWS);
+            // The order by name never changes.
+            browser.click(".head .name");
+            let path = browser.value(&format!(
+                "const row = document.querySelector('{row}'); {script}; row.pathname"
+            ));
+            browser.click(row);
+            browser.until("location.pathname !== '/'");
+            assert_eq!(browser.value("location.pathname"), path, "{script}");
+        }
+        assert_well(browser, &served);
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn limits_can_be_used_with_the_keyboard() {
     let served = serve(FLEET, None, OFTEN).await;
     in_browser(move |browser| {

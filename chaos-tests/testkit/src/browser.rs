@@ -21,6 +21,31 @@ const PATIENCE: Duration = Duration::from_secs(240);
 /// Pause between two checks of a condition.
 const BETWEEN_QUESTIONS: Duration = Duration::from_millis(20);
 
+/// A JavaScript function that scrolls an element into view and returns its box. If the element then moves, the page
+/// gets no further mouse events until the call of `endWatch`, which returns true in that case.
+const WATCH_PLACE: &str = "(element) => {
+    element.scrollIntoView({ block: 'nearest', behavior: 'instant' });
+    const box = element.getBoundingClientRect();
+    const watch = new AbortController();
+    let hasMoved = false;
+    const guard = (event) => {
+        const { x, y } = element.getBoundingClientRect();
+        hasMoved ||= element.isConnected && (x !== box.x || y !== box.y);
+        if (event.type === 'click') watch.abort();
+        if (!hasMoved) return;
+        event.preventDefault();
+        event.stopImmediatePropagation();
+    };
+    for (const kind of ['mousemove', 'mousedown', 'mouseup', 'click']) {
+        addEventListener(kind, guard, { capture: true, signal: watch.signal });
+    }
+    window.endWatch = () => {
+        watch.abort();
+        return hasMoved;
+    };
+    return box;
+}";
+
 /// A row of a table on the screen, by column.
 #[derive(Debug)]
 pub struct Row(pub BTreeMap<String, String>);
@@ -234,11 +259,11 @@ impl Browser {
         let part =
             |selector: &str| format!("document.querySelector('[data-group={group}] {selector}')");
         self.until(&part(".lines span"));
-        let event = self.value(&format!(
-            "(({{ right, top }}) => ({{ type: 'mouseMoved', x: right - 2, y: top + 9 }}))({}.getBoundingClientRect())",
-            part(".u-over")
-        ));
-        self.does("Input.dispatchMouseEvent", event);
+        self.use_mouse(
+            &part(".u-over"),
+            "[box.right - 2, box.top + 9]",
+            &[json!({ "type": "mouseMoved" })],
+        );
         self.until(&part(".lines b"));
         let text = self.value(&format!("{}.textContent", part(".lines b")));
         text.as_str().unwrap().to_owned()
@@ -288,18 +313,36 @@ impl Browser {
 
     /// Scrolls an element into view, and taps or clicks its centre.
     pub fn click(&mut self, selector: &str) {
-        let selector = json!(selector);
-        let place = self.value(&format!(
-            "(() => {{ const found = document.querySelector({selector}); \
-             found.scrollIntoView({{ block: 'nearest', behavior: 'instant' }}); \
-             const at = found.getBoundingClientRect(); \
-             return [at.x + at.width / 2, at.y + at.height / 2]; }})()"
-        ));
-        for kind in ["mousePressed", "mouseReleased"] {
-            self.does(
-                "Input.dispatchMouseEvent",
-                json!({ "type": kind, "x": place[0], "y": place[1], "button": "left", "clickCount": 1 }),
+        let events = ["mousePressed", "mouseReleased"]
+            .map(|kind| json!({ "type": kind, "button": "left", "clickCount": 1 }));
+        self.use_mouse(
+            &format!("document.querySelector({})", json!(selector)),
+            "[box.x + box.width / 2, box.y + box.height / 2]",
+            &events,
+        );
+    }
+
+    /// Sends mouse events to a point in the `box` of an element, once the element stays in its place for all of them.
+    ///
+    /// A live page can move at any time, as when a notice appears. Events that reach the element are sent only once.
+    fn use_mouse(&mut self, element: &str, point: &str, events: &[Value]) {
+        let begun = Instant::now();
+        loop {
+            let place = self.value(&format!("((box) => {point})(({WATCH_PLACE})({element}))"));
+            for mut event in events.iter().cloned() {
+                event["x"] = place[0].clone();
+                event["y"] = place[1].clone();
+                self.does("Input.dispatchMouseEvent", event);
+            }
+            // A click that has opened another page leaves no function to call.
+            let has_moved = self.tried(
+                "Runtime.evaluate",
+                json!({ "expression": "window.endWatch?.()" }),
             );
+            if !has_moved.is_ok_and(|reply| reply["result"]["value"] == true) {
+                return;
+            }
+            assert!(begun.elapsed() < PATIENCE, "{element} keeps moving");
         }
     }
 
