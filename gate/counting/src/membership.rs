@@ -45,8 +45,9 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
 const LINGER: Duration = TICK;
 /// Maximum time for the requests that have arrived meanwhile, such as those of other stopping servers for copies.
 const LAST_REQUESTS_TIMEOUT: Duration = Duration::from_secs(1);
-/// Maximum time that a stopping gate waits for its last write.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum time that a stopping gate waits for its last write. Without it, the file may claim partitions that the gate
+/// has handed over.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum time that a gate with a lease waits for links to all owners, before it counts as ready.
 const LINK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum time that a starting server waits until the counters from all disks have reached their owners.
@@ -237,13 +238,17 @@ impl Membership {
                 .await;
         }
         if let Some(keeper) = &self.keeper
-            && timeout(LEAVE_TIMEOUT, keeper.finish()).await.is_err()
+            && timeout(WRITE_TIMEOUT, keeper.finish()).await.is_err()
         {
             warn!("the disk did not take the last counters in time");
         }
         hub.with_engine(Engine::retire);
-        let is_written = |engine: &Engine, _| engine.is_stored() || !engine.has_disk();
-        hub.wait_until(WRITE_TIMEOUT, is_written).await;
+        if !hub
+            .wait_until(WRITE_TIMEOUT, |engine, _| !engine.awaits_disk())
+            .await
+        {
+            warn!("the disk did not take the last counters in time");
+        }
         if let Some(file) = &self.file
             && !hub.with_engine(|engine, _| engine.is_store_needed())
         {

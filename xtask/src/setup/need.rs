@@ -170,6 +170,7 @@ impl Need {
             Self::Tests => &[
                 BPF_CORE,
                 ("tmux", "tmux", "a terminal for tests of `weir top`"),
+                ("strace", "strace", "stalls the disk of a gate"),
                 BPFTOOL,
                 CHROMIUM,
                 ("default-jdk-headless", "javac", "compiles a test of locks"),

@@ -723,10 +723,11 @@ impl Engine {
         self.ownership.fleet().is_none_or(Fleet::has_disk)
     }
 
-    /// Returns true if no mark, and no counter of a retired engine, waits for the disk.
+    /// Returns true if a mark, or the last write of a retired engine, waits for a disk that reports no error. A disk that
+    /// hangs may still take it.
     #[must_use]
-    pub fn is_stored(&self) -> bool {
-        self.ownership.fleet().is_none_or(Fleet::is_stored)
+    pub fn awaits_disk(&self) -> bool {
+        self.ownership.fleet().is_some_and(Fleet::awaits_disk)
     }
 
     /// Returns false if the table shows that no partition needs this gate's file.

@@ -35,6 +35,10 @@ impl Condition {
         !self.has_write_error && !self.is_hanging
     }
 
+    pub(super) const fn has_write_error(&self) -> bool {
+        self.has_write_error
+    }
+
     pub(super) const fn set_write_error(&mut self, has_write_error: bool) {
         self.has_write_error = has_write_error;
     }

@@ -101,8 +101,8 @@ impl Fleet {
         !self.common.journal.is_failing
     }
 
-    pub(crate) const fn is_stored(&self) -> bool {
-        self.common.journal.is_idle()
+    pub(crate) const fn awaits_disk(&self) -> bool {
+        !self.common.journal.is_idle() && !self.condition.has_write_error()
     }
 
     pub(crate) fn gates(&self) -> NonZeroU32 {

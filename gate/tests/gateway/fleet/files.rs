@@ -52,7 +52,7 @@ async fn damaged_copies_are_logged_and_the_gate_waits_for_its_node() {
 
 /// Removes the last byte of a gate's file of counters.
 fn cut_counters(gate: &Gate) {
-    for entry in fs::read_dir(gate.directory().join("state")).unwrap() {
+    for entry in fs::read_dir(gate.state_directory()).unwrap() {
         let path = entry.unwrap().path();
         if path.to_string_lossy().contains("/counters-") {
             let bytes = fs::read(&path).unwrap();
@@ -63,7 +63,7 @@ fn cut_counters(gate: &Gate) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_file_that_is_cut_short_gives_way_to_the_copy_or_closes_the_quota() {
-    let mut fleet = EchoFleet::<2>::start(&strict_quota(50), |gate| gate).await;
+    let mut fleet = EchoFleet::<2>::start(&strict_quota(50), Gate::with_state_in_memory).await;
     let before = left(&fleet.gates[0]).await;
     // Without nodes, no row changes between the two ends.
     fleet.nodes.iter_mut().for_each(|node| node.kill());

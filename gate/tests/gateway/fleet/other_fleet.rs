@@ -11,7 +11,7 @@ use crate::gateway::support::{Gate, until};
 /// Returns the names of the files that a gate has set aside.
 fn set_aside(gate: &Gate) -> Vec<String> {
     let entries = |path| fs::read_dir(path).into_iter().flatten().flatten();
-    let names = entries(gate.directory().join("state"))
+    let names = entries(gate.state_directory())
         .filter(|entry| entry.file_name().to_string_lossy().starts_with("other-"))
         .flat_map(|aside| entries(aside.path()));
     Vec::from_iter(names.map(|file| file.file_name().to_string_lossy().into_owned()))

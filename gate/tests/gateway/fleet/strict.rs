@@ -109,7 +109,8 @@ async fn a_quota_survives_the_loss_of_all_hosts_and_waits_for_its_files() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_single_gate_refuses_without_a_disk_and_loses_nothing_in_a_restart() {
     let block = |gate: Gate| {
-        gate.write("state", "a file in place of the directory");
+        let gate = gate.with_state_in_memory();
+        fs::write(gate.state_directory(), "a file in place of the directory").unwrap();
         gate
     };
     let mut fleet = EchoFleet::<1>::start(&strict_quota(10_000), block).await;
@@ -126,7 +127,7 @@ async fn a_single_gate_refuses_without_a_disk_and_loses_nothing_in_a_restart() {
     // The next run has another file, but nothing was admitted that it could lack.
     fleet.stop(0, Signal::SIGTERM).await;
     fleet.start_again(0);
-    fs::remove_file(fleet.gates[0].directory().join("state")).unwrap();
+    fs::remove_file(fleet.gates[0].state_directory()).unwrap();
     let before = left(&fleet.gates[0]).await;
     fleet.stop(0, Signal::SIGTERM).await;
     fleet.start_again(0);
@@ -135,11 +136,11 @@ async fn a_single_gate_refuses_without_a_disk_and_loses_nothing_in_a_restart() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_quota_survives_a_crash_during_a_reload() {
-    let mut fleet = EchoFleet::<1>::start(&strict_quota(10), |gate| gate).await;
+    let mut fleet = EchoFleet::<1>::start(&strict_quota(10), Gate::with_state_in_memory).await;
     assert_eq!(left(&fleet.gates[0]).await, 9);
     // Without a node the new process does not become ready, but it has a newer file of its own.
     fleet.nodes[0].kill();
-    let state = fleet.gates[0].directory().join("state");
+    let state = fleet.gates[0].state_directory();
     let files = || {
         let names = fs::read_dir(&state)
             .unwrap()
@@ -159,9 +160,20 @@ async fn a_quota_survives_a_crash_during_a_reload() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_fleet_continues_the_quotas_in_the_files_of_its_gates() {
+    continue_in_a_new_fleet(async |_| ()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_gate_that_stops_on_a_stalled_disk_still_saves_its_hand_over() {
+    continue_in_a_new_fleet(Gate::stall_disk).await;
+}
+
+/// Stops two gates, the first one under a fault, and starts them in the same order in a new fleet.
+async fn continue_in_a_new_fleet<T>(begin_fault: impl AsyncFnOnce(&Gate) -> T) {
     let limits = strict_quota(50);
-    let mut fleet = EchoFleet::<2>::start(&limits, |gate| gate).await;
+    let mut fleet = EchoFleet::<2>::start(&limits, Gate::with_state_in_memory).await;
     left(&fleet.gates[0]).await;
+    let _fault = begin_fault(&fleet.gates[0]).await;
     fleet.stop(0, Signal::SIGTERM).await;
     let before = left(&fleet.gates[1]).await;
     fleet.stop(1, Signal::SIGTERM).await;

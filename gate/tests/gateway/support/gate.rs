@@ -30,6 +30,8 @@ pub(crate) struct Gate {
     launcher: GateLauncher,
     process: Option<Process>,
     directory: TempDir,
+    /// The directory in memory that holds the state directory, if that is not on the disk.
+    memory: Option<TempDir>,
 }
 
 impl Gate {
@@ -44,6 +46,7 @@ impl Gate {
             launcher: GateLauncher::new(directory.path(), http, admin),
             process: None,
             directory,
+            memory: None,
         };
         let file = gate.write("edge.toml", requests);
         gate.set_text("requests", file.display())
@@ -90,6 +93,20 @@ impl Gate {
     pub(crate) fn set_text(mut self, key: &str, text: impl ToString) -> Self {
         self.launcher.set_text(key, &text.to_string());
         self
+    }
+
+    /// Keeps the state directory in memory, for tests of exact strict counts. If other programs stall the disk, a strict
+    /// request can get 503 and still count.
+    pub(crate) fn with_state_in_memory(mut self) -> Self {
+        self.memory = Some(TempDir::with_prefix_in("weir-gate-", "/dev/shm").unwrap());
+        let state = self.state_directory();
+        self.set_text("state_dir", state.display())
+    }
+
+    /// Returns the directory with the files of counters.
+    pub(crate) fn state_directory(&self) -> PathBuf {
+        let parent = self.memory.as_ref().unwrap_or(&self.directory);
+        parent.path().join("state")
     }
 
     /// Adds both ports for applications. They keep their addresses in a reload, but not in a new start.
@@ -184,6 +201,25 @@ impl Gate {
     /// Sends a signal to the newest process that serves.
     pub(crate) fn signal(&self, signal: Signal) {
         kill(*self.pids().last().unwrap(), signal).unwrap();
+    }
+
+    /// Holds the next write of counters up for four seconds, and waits until the gate has noticed that. The returned
+    /// process has to be kept meanwhile.
+    pub(crate) async fn stall_disk(&self) -> Process {
+        let mut command = Command::new("strace");
+        command
+            .args([
+                "--follow-forks",
+                "--trace=fdatasync",
+                "--inject=fdatasync:delay_exit=4s:when=1",
+            ])
+            .arg(format!("--attach={}", self.pids().last().unwrap()));
+        let strace = Process::spawn(&mut command, &self.directory().join("strace.log"));
+        until("the disk stalls", async || {
+            self.metric("weir_state_writable").await == 0.0
+        })
+        .await;
+        strace
     }
 
     /// Reloads it as systemd does, and waits until the new process has taken over.

@@ -27,7 +27,7 @@ const MAX_KEYS: usize = 1_000;
 const MAX_WAITING_LEASES: usize = 8;
 const LINK_TIMEOUT: Duration = Duration::from_secs(2);
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
-const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns the true wall clock at a time. No gate's clock is behind it.
 pub(super) fn true_unix(now: Nanos) -> Duration {
@@ -278,7 +278,7 @@ impl World {
                 self.with_engine(gate, Engine::retire);
                 self.observe_health();
             }
-            Stage::Retired if engine.is_stored() || !engine.has_disk() || age > WRITE_TIMEOUT => {
+            Stage::Retired if !engine.awaits_disk() || age > WRITE_TIMEOUT => {
                 if !engine.is_store_needed() && self.gates.on(process.host).len() > 1 {
                     self.delete_file(process.store);
                 }
