@@ -259,14 +259,23 @@ impl Browser {
         let part =
             |selector: &str| format!("document.querySelector('[data-group={group}] {selector}')");
         self.until(&part(".lines span"));
-        self.use_mouse(
-            &part(".u-over"),
-            "[box.right - 2, box.top + 9]",
-            &[json!({ "type": "mouseMoved" })],
-        );
-        self.until(&part(".lines b"));
-        let text = self.value(&format!("{}.textContent", part(".lines b")));
-        text.as_str().unwrap().to_owned()
+        let begun = Instant::now();
+        // The legend loses its values if the page moves the chart away from the mouse.
+        loop {
+            self.use_mouse(
+                &part(".u-over"),
+                "[box.right - 2, box.top + 9]",
+                &[json!({ "type": "mouseMoved" })],
+            );
+            self.painted();
+            if let Value::String(text) = self.value(&format!("{}?.textContent", part(".lines b"))) {
+                return text;
+            }
+            assert!(
+                begun.elapsed() < PATIENCE,
+                "the chart {group} shows no value"
+            );
+        }
     }
 
     /// Waits until the page shows a text.
@@ -324,7 +333,7 @@ impl Browser {
 
     /// Sends mouse events to a point in the `box` of an element, once the element stays in its place for all of them.
     ///
-    /// A live page can move at any time, as when a notice appears. Events that reach the element are sent only once.
+    /// A live page can move at any time, as when a notice appears. A click that reaches the element is never repeated.
     fn use_mouse(&mut self, element: &str, point: &str, events: &[Value]) {
         let begun = Instant::now();
         loop {
