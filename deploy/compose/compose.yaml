@@ -63,7 +63,7 @@ x-gate: &gate
   <<: *weir
   entrypoint: ["weir-gate"]
   user: weir-gate
-  stop_grace_period: 45s
+  stop_grace_period: 55s
   # All hosts share this machine's CPUs, and a busy gate must not look like a lost one.
   environment: { WEIR_PEERS_TIMEOUT: 5s }
 

@@ -45,8 +45,8 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
 const LINGER: Duration = TICK;
 /// Maximum time for the requests that have arrived meanwhile, such as those of other stopping servers for copies.
 const LAST_REQUESTS_TIMEOUT: Duration = Duration::from_secs(1);
-/// Maximum time that a stopping gate waits for its last write. Without it, the file may claim partitions that the gate
-/// has handed over.
+/// Maximum time that a stopping gate waits for its last write. Without that write, the file may claim partitions that
+/// the gate has handed over.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum time that a gate with a lease waits for links to all owners, before it counts as ready.
 const LINK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -243,11 +243,13 @@ impl Membership {
             warn!("the disk did not take the last counters in time");
         }
         hub.with_engine(Engine::retire);
-        if !hub
-            .wait_until(WRITE_TIMEOUT, |engine, _| !engine.awaits_disk())
-            .await
-        {
-            warn!("the disk did not take the last counters in time");
+        hub.wait_until(WRITE_TIMEOUT, |engine, _| !engine.awaits_disk())
+            .await;
+        if hub.with_engine(|engine, _| engine.awaits_disk() || !engine.has_disk()) {
+            warn!(
+                "the disk did not take the last write, so the file of counters may be outdated; \
+                 if the fleet begins anew, start the other gates before this one"
+            );
         }
         if let Some(file) = &self.file
             && !hub.with_engine(|engine, _| engine.is_store_needed())

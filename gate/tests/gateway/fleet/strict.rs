@@ -126,6 +126,9 @@ async fn a_single_gate_refuses_without_a_disk_and_loses_nothing_in_a_restart() {
     .await;
     // The next run has another file, but nothing was admitted that it could lack.
     fleet.stop(0, Signal::SIGTERM).await;
+    fleet.gates[0]
+        .logs("the file of counters may be outdated")
+        .await;
     fleet.start_again(0);
     fs::remove_file(fleet.gates[0].state_directory()).unwrap();
     let before = left(&fleet.gates[0]).await;

@@ -203,7 +203,7 @@ impl Gate {
         kill(*self.pids().last().unwrap(), signal).unwrap();
     }
 
-    /// Holds the next write of counters up for four seconds, and waits until the gate has noticed that. The returned
+    /// Holds the next write of counters up for eight seconds, and waits until the gate has noticed that. The returned
     /// process has to be kept meanwhile.
     pub(crate) async fn stall_disk(&self) -> Process {
         let mut command = Command::new("strace");
@@ -211,7 +211,7 @@ impl Gate {
             .args([
                 "--follow-forks",
                 "--trace=fdatasync",
-                "--inject=fdatasync:delay_exit=4s:when=1",
+                "--inject=fdatasync:delay_exit=8s:when=1",
             ])
             .arg(format!("--attach={}", self.pids().last().unwrap()));
         let strace = Process::spawn(&mut command, &self.directory().join("strace.log"));
