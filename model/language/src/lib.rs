@@ -48,6 +48,7 @@ mod syntax;
 mod terms;
 mod terms_error;
 mod text;
+pub mod time_zone;
 mod unit;
 
 use weir_model::policy::Policy;

@@ -15,6 +15,8 @@ pub(super) const ACTIONS_LEVEL: u32 = 9;
 pub(super) const MINIMUMS_LEVEL: u32 = 10;
 /// The lowest level with `block_for`, `slots`, fields of bodies, and the keys and placeholders that came with them.
 pub(super) const BLOCKS_LEVEL: u32 = 14;
+/// The lowest level with `reset`, `time_zone`, and the names of flags and actions that came with them.
+pub(crate) const RESETS_LEVEL: u32 = 15;
 
 /// Maximum number of flags.
 pub(super) const MAX_FLAGS: usize = 1_000;
