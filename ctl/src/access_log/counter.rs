@@ -16,6 +16,8 @@ pub(super) struct Demand {
     pub(super) headroom: u32,
     pub(super) wait: Duration,
     pub(super) at: Time,
+    /// The start of the quota's window, if a time zone applies to it.
+    pub(super) local_window: Option<u64>,
     pub(super) duration: Duration,
 }
 
@@ -42,10 +44,10 @@ impl Counter {
                         .saturating_add(demand.wait)
             }
             Allowance::Quota { window, quota } => {
-                let number = match window {
+                let number = demand.local_window.unwrap_or(match window {
                     Window::Seconds(seconds) => now.as_secs() / seconds,
                     Window::CalendarMonth => demand.at.month,
-                };
+                });
                 if self.window.0 != number {
                     self.window = (number, 0);
                 }

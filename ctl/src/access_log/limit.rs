@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use weir_language::calendar::Calendar;
 use weir_model::requests::{RequestFacts as _, RequestLimit, Route};
 
 use super::{
@@ -20,6 +21,7 @@ const LISTED_KEYS: usize = 10;
 
 pub(super) struct ReplayedLimit<'r> {
     pub(super) declared: &'r RequestLimit,
+    calendar: Calendar,
     pub(super) limited_in_log: u64,
     keys: HashMap<String, KeyState>,
     /// The number of requests with each gap. Gaps come from the file, which bounds their number.
@@ -67,6 +69,7 @@ impl<'r> ReplayedLimit<'r> {
     pub(super) fn new(declared: &'r RequestLimit) -> Self {
         Self {
             declared,
+            calendar: Calendar::of(declared),
             limited_in_log: 0,
             keys: HashMap::new(),
             gaps: BTreeMap::new(),
@@ -87,6 +90,12 @@ impl<'r> ReplayedLimit<'r> {
             hits: request.route.map_or(1, |route| limit.hits(route)).into(),
             wait: limit.wait.unwrap_or_default().min(timeout),
             at: now,
+            local_window: (allowance.period())
+                .and_then(|window| {
+                    self.calendar
+                        .boundaries(window, None, now.since_epoch.as_secs())
+                })
+                .map(|[start, ..]| start),
             duration: request.entry.duration,
         };
         let state = self.keys.entry(key.clone()).or_default();

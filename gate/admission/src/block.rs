@@ -90,13 +90,11 @@ impl Block {
         (is_blocked && taken.has_owner()).then_some(taken.reset)
     }
 
-    /// Ends the block. Returns false if its owner has not confirmed that.
-    pub(crate) async fn end(self, counting: &Counting) -> bool {
-        for counter in self.final_hits.into_iter().chain([self.bucket]) {
-            if !counting.reset(counter).await {
-                return false;
-            }
-        }
-        true
+    /// Returns the charges that end the block.
+    pub(crate) fn ending(self) -> impl Iterator<Item = Charge> {
+        self.final_hits
+            .into_iter()
+            .chain([self.bucket])
+            .map(|counter| counter.cleared(None))
     }
 }

@@ -25,15 +25,12 @@ impl Rules {
     ) -> Result<CustomerReport, Diagnostic> {
         let overrides = self.admission.overrides().of(customer.as_bytes());
         let terms = overrides.terms();
-        if terms.lasting().next().is_none() {
-            catalog.check_customer(&customer)?;
-        }
         given
             .as_deref()
             .map(|plan| catalog.plan(plan))
             .transpose()?;
         let (plan, plan_source) = match (self.overriding_plan(terms), given) {
-            (Some(plan), _) => (Some(plan.to_owned()), Some(PlanSource::Override)),
+            (Some(_), _) => (terms.plan().map(str::to_owned), Some(PlanSource::Override)),
             (None, Some(plan)) => (Some(plan), Some(PlanSource::Given)),
             (None, None) => match self.plan_of_keys(customer.clone()).await {
                 Some(plan) => (plan, Some(PlanSource::ApiKey)),
@@ -47,8 +44,16 @@ impl Rules {
         let limits = Vec::from_iter(
             limits.map(|rule| self.read_use(rule, &customer, plan.as_deref(), terms)),
         );
+        let limits = join_all(limits).await;
+        // A name that has an override or a count is not misspelt.
+        if terms.lasting().next().is_none()
+            && limits.iter().all(|limit| limit.used.unwrap_or(0) == 0)
+        {
+            catalog.check_customer(&customer)?;
+        }
         Ok(CustomerReport {
-            limits: join_all(limits).await,
+            limits,
+            month_starts: terms.month_starts(),
             overrides: terms
                 .lasting()
                 .map(|one| v1::Override::new(one, catalog.misfit(one)).into())
@@ -81,7 +86,7 @@ impl Rules {
         let counting = self.admission.counting();
         let charge = allowance
             .filter(|_| limit.per == [Per::Customer])
-            .map(|numbers| rule.charge(counting, customer, numbers, 0, Duration::ZERO));
+            .map(|numbers| rule.charge(counting, customer, numbers, terms, 0, Duration::ZERO));
         let read = counting
             .read(charge.as_slice())
             .await

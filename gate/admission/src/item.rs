@@ -4,7 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use http::StatusCode;
 use weir_counting::{Charge, Outcome, Verdict};
-use weir_model::{names::clipped, requests::Allowance};
+use weir_model::{
+    names::clipped,
+    requests::{Allowance, Terms},
+};
 
 use crate::{
     block::Block,
@@ -63,6 +66,7 @@ impl Item {
             subject.counting,
             &subject.key(limit),
             allowance,
+            subject.terms,
             hits,
             time_left,
         );
@@ -133,13 +137,16 @@ impl Item {
         rule.limit.block_for?;
         if self.is_shared {
             let key = requester.key(&rule.limit);
-            charge = rule.charge(
-                requester.counting(),
-                &key,
-                self.allowance,
-                0,
-                Duration::ZERO,
-            );
+            charge.key = rule
+                .charge(
+                    requester.counting(),
+                    &key,
+                    self.allowance,
+                    Terms::default(),
+                    0,
+                    Duration::ZERO,
+                )
+                .key;
         }
         Block::of(&rule.limit, charge)
     }

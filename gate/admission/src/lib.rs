@@ -27,13 +27,16 @@ pub mod in_use;
 mod item;
 mod jwt;
 mod limit;
+mod months;
 mod offenders;
+mod open_calls;
 mod overrides;
 mod pass;
 mod place;
 mod preview;
 mod reason;
 mod refusal;
+pub mod repetitions;
 mod requester;
 mod reserves;
 mod reset;
@@ -50,7 +53,7 @@ pub mod usage;
 pub mod warning;
 
 pub use self::{
-    action::{CallDecision, CallError, CallPreview, Field, Quoted},
+    action::{CallDecision, CallError, CallPreview, Field, Quoted, WITH_LIMITS, may_leave_state},
     bans::Ban,
     body_source::{BodySource, Unread},
     deadline::client_timeout,
@@ -64,7 +67,7 @@ pub use self::{
     preview::{LimitPreview, MinimumPreview, Preview},
     reason::{Reason, Shortfall},
     refusal::{Refusal, RefusalContent},
-    reset::ResetError,
+    reset::{ResetError, ResetKey},
     rules::{Arrival, Rules},
     shards::by_shard,
     shared::Admission,

@@ -4,8 +4,10 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use http::{StatusCode, header::RETRY_AFTER};
 use weir_counting::{Charge, Counting, Limit, Outcome, Verdict};
+use weir_gate_core::Boundaries;
 use weir_gate_experiments::{Condition, Scope};
-use weir_model::requests::{Allowance, PrefixLengths, RequestLimit, Window};
+use weir_language::calendar::Calendar;
+use weir_model::requests::{Allowance, Per, PrefixLengths, RequestLimit, Terms, Window};
 
 use crate::{
     cost::Tariff,
@@ -35,6 +37,7 @@ pub(crate) struct Rule {
     pub(crate) condition: Condition,
     /// True if it has minimums or blocks.
     pub(crate) has_companions: bool,
+    calendar: Calendar,
     /// The name in the keys of its counters.
     key_name: String,
     /// The name under which the counters of its holders have their bound of keys.
@@ -66,6 +69,7 @@ impl Rule {
             crowd: admission.crowd(&name),
             name,
             tariff: Tariff::new(limit),
+            calendar: Calendar::of(limit),
             limit: limit.clone(),
             condition: scope.condition,
             has_companions: limit.minimum.is_some() || limit.block_for.is_some(),
@@ -214,18 +218,46 @@ impl Rule {
         counting: &Counting,
         key: &str,
         allowance: Allowance,
+        terms: Terms<'_>,
         hits: u32,
         time_left: Duration,
     ) -> Charge {
         let key = counting.key(&self.name, [KEY_SPACE, &self.key_name, key]);
         let wait = self.limit.wait.unwrap_or_default();
+        let mut numbers = numbers(allowance);
+        if let Limit::Quota { boundaries, .. } = &mut numbers
+            && (self.calendar.has_zone() || !terms.overrides.is_empty())
+        {
+            *boundaries = self.boundaries(counting, allowance, terms);
+        }
         Charge {
             is_strict: self.limit.is_strict,
             overdraft: tokens_within(allowance, wait.min(time_left)),
             max_overdraft: tokens_within(allowance, wait),
             headroom: self.limit.headroom(allowance),
-            ..Charge::new(key, numbers(allowance), hits.into())
+            ..Charge::new(key, numbers, hits.into())
         }
+    }
+
+    /// Returns the present windows of a quota, if a time zone or the customer's own month applies.
+    #[inline(never)]
+    fn boundaries(
+        &self,
+        counting: &Counting,
+        allowance: Allowance,
+        terms: Terms<'_>,
+    ) -> Option<Boundaries> {
+        let month_starts = terms
+            .month_starts()
+            .filter(|_| self.limit.per.contains(&Per::Customer));
+        if month_starts.is_none() && !self.calendar.has_zone() {
+            return None;
+        }
+        let now_s = counting.unix_time().as_secs();
+        Boundaries::new(
+            self.calendar
+                .boundaries(allowance.period()?, month_starts, now_s)?,
+        )
     }
 }
 
@@ -267,6 +299,7 @@ const fn numbers(allowance: Allowance) -> Limit {
                 Window::CalendarMonth => Limit::CALENDAR_MONTH,
             },
             quota,
+            boundaries: None,
         },
         Allowance::Concurrent { slots } => Limit::Slots { slots },
     }

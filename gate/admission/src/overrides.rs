@@ -8,6 +8,7 @@ use weir_system::unix_ms;
 
 use crate::{
     identity::Identity,
+    months::ChangedMonths,
     shards::{Shards, by_shard},
 };
 
@@ -16,7 +17,10 @@ const INLINE_NAME_BYTES: usize = 64;
 
 /// All overrides, sorted within each shard.
 #[derive(Default)]
-pub struct Overrides(Shards<Override>);
+pub struct Overrides {
+    shards: Shards<Override>,
+    pub changed_months: ChangedMonths,
+}
 
 /// The overrides that a customer had at one moment. The default has none.
 #[derive(Default)]
@@ -38,13 +42,16 @@ impl Overrides {
     /// Replaces the overrides of a shard, and returns them.
     pub fn replace(&self, index: u8, mut overrides: Vec<Override>) -> Arc<Vec<Override>> {
         Override::sort(&mut overrides);
-        self.0.replace(index, overrides)
+        let old = Arc::clone(&self.shards.load(index));
+        let new = self.shards.replace(index, overrides);
+        self.changed_months.compare(&old, &new);
+        new
     }
 
     /// Returns all shards as they are now.
     pub fn shards(&self) -> Vec<Arc<Vec<Override>>> {
         (0..=u8::MAX)
-            .map(|index| Arc::clone(&self.0.load(index)))
+            .map(|index| Arc::clone(&self.shards.load(index)))
             .collect()
     }
 
@@ -56,7 +63,7 @@ impl Overrides {
     }
 
     pub(crate) fn of(&self, customer: &[u8]) -> CustomerOverrides {
-        let shard = self.0.load(Override::shard_of(customer));
+        let shard = self.shards.load(Override::shard_of(customer));
         let first = shard.partition_point(|one| one.customer.as_bytes() < customer);
         let count = shard[first..]
             .iter()

@@ -249,6 +249,7 @@ impl LimitPreview {
                     subject.counting,
                     &limit.key(subject),
                     allowance,
+                    subject.terms,
                     preview.cost,
                     time_left,
                 );

@@ -1,10 +1,11 @@
-//! The reset of one counter by an operator.
+//! The reset of one key, and the keys that operators type for it.
 
-use std::{iter::once, net::IpAddr, time::Duration};
+use std::{collections::BTreeSet, iter::once, net::IpAddr, time::Duration};
 
 use percent_encoding::percent_decode_str;
+use weir_counting::{Charge, Clearing, Counting};
 use weir_gate_core::crowding;
-use weir_model::requests::{Allowance, Per, RequestLimit, push_attribute};
+use weir_model::requests::{Allowance, Per, RequestLimit, Terms, push_attribute};
 
 use crate::{block::Block, limit::Rule, rules::Rules, subject::hashed};
 
@@ -25,9 +26,51 @@ pub enum ResetError {
     Unconfirmed,
 }
 
+/// A key that an operator has reset.
+pub struct ResetKey {
+    /// The key in its usual spelling.
+    pub key: String,
+    /// The name and the value of each part, as the gate has read them.
+    pub parts: Vec<(String, String)>,
+    /// False if the key had neither a count nor a block.
+    pub was_used: bool,
+}
+
+impl Rule {
+    /// Returns the charges that empty a key's counters of all periods, followed by those that end its block.
+    pub(crate) fn resets(&self, counting: &Counting, key: &str) -> Vec<Charge> {
+        let mut periods = Vec::new();
+        let mut charges = Vec::new();
+        for allowance in self.limit.allowances() {
+            if let Some(period) = allowance
+                .period()
+                .filter(|period| !periods.contains(period))
+            {
+                periods.push(period);
+                let charge = self.charge(
+                    counting,
+                    key,
+                    allowance,
+                    Terms::default(),
+                    0,
+                    Duration::ZERO,
+                );
+                charges.push(charge.cleared(Some(Clearing::Reset)));
+            }
+        }
+        let blocks = Vec::from_iter(
+            charges
+                .iter()
+                .filter_map(|&charge| Block::of(&self.limit, charge)),
+        );
+        charges.extend(blocks.into_iter().flat_map(Block::ending));
+        charges
+    }
+}
+
 impl Rules {
-    /// Gives a key its whole limit again. Returns the key in its usual spelling.
-    pub async fn reset(&self, name: &str, key: &str) -> Result<String, ResetError> {
+    /// Gives a key its whole limit again.
+    pub async fn reset(&self, name: &str, key: &str) -> Result<ResetKey, ResetError> {
         let Some(rule) = self.limits.iter().find(|rule| *rule.name == *name) else {
             let known: Vec<_> = self.limits.iter().map(|rule| &*rule.name).collect();
             let known = if known.is_empty() {
@@ -44,46 +87,48 @@ impl Rules {
             return Err(ResetError::Concurrent(name.to_owned()));
         }
         let (values, only_plan) = split_own_bucket(&rule.limit, key);
-        let mut key = self
+        let values = self
             .parse_key(rule, values)
             .ok_or_else(|| key_error(rule))?;
         let counting = self.admission.counting();
-        // Arms of experiments, and plans with another period, may have a counter of their own.
+        let mut key = values.join(",");
+        let mut charges = Vec::new();
+        // Arms of experiments, and plans, may have a counter of their own.
         for rule in self.limits.iter().filter(|rule| *rule.name == *name) {
-            let limit = &rule.limit;
-            let of_plans = limit
-                .plans
-                .iter()
-                .filter_map(|(plan, own)| Some((Some(&**plan), (*own)?)));
-            for (plan, allowance) in once((None, limit.allowance)).chain(of_plans) {
-                if only_plan.is_some_and(|only| plan != Some(only)) {
-                    continue;
-                }
-                let mut key = key.clone();
-                limit.push_own_bucket(&mut key, plan);
-                let charge = rule.charge(counting, &key, allowance, 0, Duration::ZERO);
-                let shared = rule.shared_charge(counting, &key, charge);
-                let is_reset = matches!(allowance, Allowance::Concurrent { .. })
-                    || counting.reset(charge).await
-                        && (!rule.crowd.is_watched() || counting.reset(shared).await);
-                let is_unblocked = match Block::of(limit, charge) {
-                    Some(block) => block.end(counting).await,
-                    None => true,
-                };
-                if !is_reset || !is_unblocked {
-                    return Err(ResetError::Unconfirmed);
-                }
+            let plans = once(None).chain(rule.limit.plans.keys().map(|plan| Some(&**plan)));
+            let keys = plans
+                .filter(|&plan| only_plan.is_none() || plan == only_plan)
+                .map(|plan| {
+                    let mut key = key.clone();
+                    rule.limit.push_own_bucket(&mut key, plan);
+                    key
+                });
+            for key in BTreeSet::from_iter(keys) {
+                let own = rule.resets(counting, &key);
+                let shared = own
+                    .iter()
+                    .filter(|charge| charge.clearing.is_some() && rule.crowd.is_watched());
+                charges.extend(shared.map(|&charge| rule.shared_charge(counting, &key, charge)));
+                charges.extend(own);
             }
         }
+        let used = counting
+            .clear(&charges)
+            .await
+            .ok_or(ResetError::Unconfirmed)?;
         rule.limit.push_own_bucket(&mut key, only_plan);
-        Ok(key)
+        Ok(ResetKey {
+            key,
+            parts: named_parts(&rule.limit.per, values),
+            was_used: used > 0,
+        })
     }
 
-    /// Returns a key in its usual spelling, if some request or call can have it.
-    fn parse_key(&self, rule: &Rule, text: &str) -> Option<String> {
+    /// Returns the values of a key in their usual spelling, if some request or call can have them.
+    fn parse_key(&self, rule: &Rule, text: &str) -> Option<Vec<String>> {
         let per = &rule.limit.per;
         if per.is_empty() {
-            return text.is_empty().then(String::new);
+            return text.is_empty().then(Vec::new);
         }
         let mut pieces = text.split(',');
         // Further commas belong to the customer's name, or to the only value.
@@ -98,7 +143,7 @@ impl Rules {
             self.parse_value(rule, part, &value.join(","))
         });
         let values: Vec<_> = values.collect::<Option<_>>()?;
-        pieces.next().is_none().then(|| values.join(","))
+        pieces.next().is_none().then_some(values)
     }
 
     /// Parses a part of a key as `weir explain` shows it, or the value that a client sends.
@@ -149,6 +194,28 @@ impl Rules {
             }
         }
     }
+}
+
+/// Pairs values with the names of their parts. A user's value includes its customer, which is named apart.
+fn named_parts(per: &[Per], values: Vec<String>) -> Vec<(String, String)> {
+    let mut parts = Vec::new();
+    for (part, value) in per.iter().zip(values) {
+        let is_user = |(customer, _): &(&str, &str)| {
+            *part == Per::User && customer.parse::<IpAddr>().is_err()
+        };
+        match value.rsplit_once('/').filter(is_user) {
+            Some((customer, user)) => {
+                parts.extend(
+                    (!per.contains(&Per::Customer))
+                        .then(|| (Per::Customer.to_string(), customer.to_owned())),
+                );
+                parts.push((part.to_string(), user.replace("%2F", "/")));
+            }
+            None if *part == Per::User => parts.push((part.to_string(), value.replace("%2F", "/"))),
+            None => parts.push((part.to_string(), value)),
+        }
+    }
+    parts
 }
 
 /// Divides a key into the values of `per` and the plan whose own bucket it names. Without a plan it names all buckets.

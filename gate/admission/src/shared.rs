@@ -20,6 +20,7 @@ use crate::{
     jwt::{Issuer, KeySource},
     offenders::{Offender, Offenders},
     overrides::Overrides,
+    repetitions::Repetitions,
     tail::Tail,
     tickets::Tickets,
     usage::Usage,
@@ -47,6 +48,7 @@ struct Shared {
     waiting_room: Semaphore,
     call_counters: InUse<String, CallCounters>,
     tickets: Tickets,
+    repetitions: Repetitions,
     tail: Tail,
 }
 
@@ -73,6 +75,7 @@ impl Admission {
             waiting_room: Semaphore::new(MAX_WAITING),
             call_counters: InUse::default(),
             tickets: Tickets::new(),
+            repetitions: Repetitions::default(),
             tail: Tail::default(),
         }))
     }
@@ -106,6 +109,7 @@ impl Admission {
         figures::write_metrics(page, &self.figures(), waiting);
         figures::write_tokens_without_plan(page, &self.0.tokens_without_plan.all());
         call_figures::write_metrics(page, &self.action_figures(), self.0.tickets.count());
+        self.0.repetitions.write_metrics(page);
         Usage::write_metrics(self.usage(), page);
     }
 
@@ -157,11 +161,16 @@ impl Admission {
     pub(crate) fn call_counters(&self, action: &str) -> Arc<CallCounters> {
         self.0
             .call_counters
-            .share(action.to_owned(), CallCounters::default)
+            .share(action.to_owned(), || CallCounters::new(action))
     }
 
     pub(crate) fn tickets(&self) -> &Tickets {
         &self.0.tickets
+    }
+
+    /// Returns the replies to recent calls with idempotency keys.
+    pub fn repetitions(&self) -> &Repetitions {
+        &self.0.repetitions
     }
 
     pub(crate) fn crowd(&self, limit: &Arc<str>) -> Arc<Crowd> {

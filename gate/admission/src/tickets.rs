@@ -11,11 +11,14 @@ use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::sleep,
 };
+use tracing::warn;
 use weir_counting::Reservation;
 
 use crate::{
+    call_figures::{Amount, CallCounters},
     figures::{Counters, Event},
     usage::Deferred,
+    warning::Warning,
 };
 
 /// Maximum number of tickets of a gate. Further calls with `hold` are refused before anything is charged.
@@ -23,12 +26,12 @@ const MAX_TICKETS: usize = 100_000;
 /// The time between two searches for expired tickets, whose slots return that much too late at most.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The position and the figures of each limit that has counted tokens.
-pub(crate) type TokenLimits = Vec<(usize, Arc<Counters>)>;
+/// The position, the name and the figures of each limit that has counted tokens.
+pub(crate) type TokenLimits = Vec<(usize, Arc<str>, Arc<Counters>)>;
 
 /// The random name of a ticket.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Ticket(u128);
+pub(crate) struct Ticket(pub(crate) u128);
 
 /// A ticket that is not issued yet, but counts against [`MAX_TICKETS`].
 pub(crate) struct Blank {
@@ -50,13 +53,21 @@ struct Open {
     holdings: BTreeMap<Ticket, Holding>,
     ends: BTreeSet<(Instant, Ticket)>,
     is_swept: bool,
+    full: Warning,
 }
 
 /// The hits of one call. Dropping it frees the slots, leaves the rest charged, and records the usage.
+pub(crate) struct HeldCall {
+    pub(crate) counted: Reservation,
+    pub(crate) token_limits: TokenLimits,
+    pub(crate) usage: Option<Box<Deferred>>,
+    pub(crate) action: Arc<CallCounters>,
+    /// True if a limit of the action counts tokens.
+    pub(crate) reads_tokens: bool,
+}
+
 struct Holding {
-    counted: Reservation,
-    token_limits: TokenLimits,
-    usage: Option<Box<Deferred>>,
+    call: HeldCall,
     ends_at: Instant,
     _place: OwnedSemaphorePermit,
 }
@@ -79,10 +90,21 @@ impl Tickets {
 
     /// Returns `None` if no further ticket can be issued.
     pub(crate) fn reserve(&self, hold: Duration) -> Option<Blank> {
-        let place = self.places.clone().try_acquire_owned().ok()?;
         let mut random = [0; size_of::<Ticket>()];
         aws_lc_rs::rand::fill(&mut random).ok()?;
-        let ticket = Ticket(u128::from_ne_bytes(random));
+        self.reserve_as(Ticket(u128::from_ne_bytes(random)), hold)
+    }
+
+    /// Like [`Self::reserve`], for a ticket that has its name already.
+    pub(crate) fn reserve_as(&self, ticket: Ticket, hold: Duration) -> Option<Blank> {
+        let Ok(place) = self.places.clone().try_acquire_owned() else {
+            if self.lock().full.claim(Instant::now()) {
+                warn!(
+                    "no room for more than {MAX_TICKETS} tickets, so calls with `hold` are refused; settle or cancel each ticket, or shorten `hold`"
+                );
+            }
+            return None;
+        };
         Some(Blank {
             ticket,
             hold,
@@ -98,14 +120,10 @@ impl Tickets {
             hold,
             place,
         }: Blank,
-        token_limits: TokenLimits,
-        counted: Reservation,
-        usage: Option<Deferred>,
+        call: HeldCall,
     ) -> Ticket {
         let holding = Holding {
-            token_limits,
-            counted,
-            usage: usage.map(Box::new),
+            call,
             ends_at: Instant::now() + hold,
             _place: place,
         };
@@ -125,7 +143,10 @@ impl Tickets {
             usage.settle(tokens.map(u64::from));
         }
         if let Some(tokens) = tokens {
-            for (index, counters) in &holding.token_limits {
+            if !holding.reads_tokens {
+                holding.action.count_unread(Amount::Tokens);
+            }
+            for (index, _, counters) in &holding.token_limits {
                 counters.add(Event::CostRead, tokens.into());
                 holding.counted.settle(*index, tokens.into());
             }
@@ -150,10 +171,21 @@ impl Tickets {
         open.holdings.clear();
     }
 
-    fn redeem(&self, text: &[u8]) -> Option<Holding> {
+    /// Removes all tickets, and returns each with its end.
+    pub(crate) fn take_all(&self) -> Vec<(Ticket, Instant, HeldCall)> {
+        let mut open = self.lock();
+        open.ends.clear();
+        let all = mem::take(&mut open.holdings).into_iter();
+        all.map(|(ticket, holding)| (ticket, holding.ends_at, holding.call))
+            .collect()
+    }
+
+    fn redeem(&self, text: &[u8]) -> Option<HeldCall> {
         let ticket = Ticket::parse(text)?;
         let holding = self.lock().remove(ticket);
-        holding.filter(|holding| Instant::now() < holding.ends_at)
+        holding
+            .filter(|holding| Instant::now() < holding.ends_at)
+            .map(|holding| holding.call)
     }
 
     /// Drops expired tickets until none is open.
@@ -186,7 +218,7 @@ impl Open {
 }
 
 impl Ticket {
-    fn parse(text: &[u8]) -> Option<Self> {
+    pub(crate) fn parse(text: &[u8]) -> Option<Self> {
         u128::from_str_radix(str::from_utf8(text).ok()?, 16)
             .ok()
             .map(Self)

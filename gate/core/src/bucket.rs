@@ -16,13 +16,13 @@ pub struct Bucket {
     pub tokens: NonZeroU32,
     /// The size of the bucket. It may exceed the burst of a charge, which then uses only a part of it.
     pub burst: u32,
+    /// True if all missing tokens were used. Otherwise they may include the part that a smaller burst has cut off, as
+    /// in strict buckets and in those that releases before 0.5 have stored.
+    pub has_only_use: bool,
 }
 
 impl Bucket {
     /// Returns the bucket of an elastic limit with new numbers. The used amount stays.
-    ///
-    /// If only the burst is smaller, the size is kept as far as it is in use, so the tokens that are left stay too.
-    /// Earlier releases leave such a bucket after every decrease, and count its unused part as used.
     pub(crate) fn with_same_use(
         self,
         seconds: NonZeroU64,
@@ -34,15 +34,13 @@ impl Bucket {
         let mut new = Self {
             tokens,
             burst,
+            has_only_use: true,
             ..self
         };
         if tokens != self.tokens {
             debt_ns = self.debt_at_interval_ns(seconds, new.interval_ns(seconds), now_ns);
-        } else if burst < self.burst {
-            let used = debt_ns.div_ceil(self.interval_ns(seconds));
-            new.burst = u32::try_from(used.saturating_add(burst.into()))
-                .map_or(self.burst, |size| size.min(self.burst));
-            debt_ns = debt_ns.max(new.unused_ns(seconds, burst));
+        } else if burst < self.burst && !self.has_only_use {
+            debt_ns = debt_ns.saturating_sub(self.unused_ns(seconds, burst));
         }
         new.full_at_ns = now_ns.saturating_add(debt_ns);
         new
@@ -166,6 +164,7 @@ impl Bucket {
         Self {
             full_at_ns: self.full_at_ns.max(full_at_ns),
             burst: self.burst.max(other.burst),
+            has_only_use: self.has_only_use && other.has_only_use,
             ..self
         }
     }

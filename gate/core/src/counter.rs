@@ -35,24 +35,28 @@ impl Counter {
     ) -> (Self, Outcome) {
         let counts =
             |outcome: Outcome| outcome.verdict == Verdict::Within || excess == Excess::Counted;
-        match charge.limit {
-            Limit::Window { seconds, .. } | Limit::Quota { seconds, .. } => {
+        match (charge.limit.window(), charge.limit) {
+            (Some(period), _) => {
                 let stored = match stored {
                     Some(Self::Window(window)) => window,
                     _ => Window::default(),
                 };
-                let mut window = stored.settled(seconds, now.unix);
+                let is_current = excess == Excess::Dropped && charge.hits >= 0;
+                let mut window = stored.settled(period, is_current, now.unix);
                 let outcome = Outcome::at(charge, window.count, window.time_left(now.unix));
                 if counts(outcome) {
                     window.count = outcome.after;
                 }
                 (Self::Window(window), outcome)
             }
-            Limit::Bucket {
-                seconds,
-                tokens,
-                burst,
-            } => {
+            (
+                _,
+                Limit::Bucket {
+                    seconds,
+                    tokens,
+                    burst,
+                },
+            ) => {
                 let now_ns = nanos(now.monotonic);
                 let stored = match stored {
                     Some(Self::Bucket(bucket)) => bucket,
@@ -60,6 +64,7 @@ impl Counter {
                         full_at_ns: now_ns,
                         tokens,
                         burst,
+                        has_only_use: false,
                     },
                 };
                 let before = match charge.is_strict {
@@ -85,7 +90,7 @@ impl Counter {
                 (Self::Bucket(bucket), outcome)
             }
             // Slots have no counter.
-            Limit::Slots { .. } => (
+            _ => (
                 Self::Window(Window::default()),
                 Outcome::at(charge, 0, Duration::ZERO),
             ),
@@ -117,7 +122,7 @@ impl Counter {
 
     pub(crate) fn merged(self, other: Self, now: Time) -> Self {
         match (self, other) {
-            (Self::Window(one), Self::Window(other)) => Self::Window(one.merged(other)),
+            (Self::Window(one), Self::Window(other)) => Self::Window(one.merged(other, now.unix)),
             (Self::Bucket(one), Self::Bucket(other)) => {
                 Self::Bucket(one.merged(other, nanos(now.monotonic)))
             }
@@ -131,6 +136,12 @@ impl Counter {
         match (self, other) {
             (Self::Bucket(one), Self::Bucket(other)) => {
                 Self::Bucket(one.raised(other, nanos(now.monotonic)))
+            }
+            (Self::Window(one), Self::Window(other)) if one.is_same_as(other, now.unix) => {
+                Self::Window(Window {
+                    count: one.count.max(other.count),
+                    end_s: one.end_s.max(other.end_s),
+                })
             }
             // The record of an unused key is an expired window, whatever the kind of its limit.
             (Self::Bucket(_), Self::Window(_)) => self,
@@ -150,12 +161,14 @@ impl Counter {
         }
     }
 
-    /// Returns false for buckets with different numbers. Their times stand for different amounts of tokens.
+    /// Returns false for buckets with different numbers, whose times stand for different amounts of tokens, and for
+    /// windows with different ends, since a change of the calendar can move an end back.
     pub(crate) fn has_numbers_of(self, other: Self) -> bool {
         match (self, other) {
             (Self::Bucket(one), Self::Bucket(other)) => {
                 (one.tokens, one.burst) == (other.tokens, other.burst)
             }
+            (Self::Window(one), Self::Window(other)) => one.end_s == other.end_s,
             _ => true,
         }
     }

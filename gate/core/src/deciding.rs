@@ -1,11 +1,12 @@
 //! The owner's side of a request: decisions, blocks and refunds.
 
-use core::num::NonZeroU32;
+use core::{num::NonZeroU32, time::Duration};
 
 use crate::{
     counter::{Counter, Excess},
-    limit::{Charge, Limit, Outcome, Receipt, Verdict},
+    limit::{Charge, Clearing, Limit, Outcome, Receipt, Verdict},
     message::{Answer, Ask, Block},
+    resets,
     rules::{Mutation, Rules},
     table::Table,
     time::{Time, nanos},
@@ -29,8 +30,26 @@ pub(crate) fn answer(
     } else {
         Excess::Dropped
     };
+    // Without its stamp, a refund could take a strict limit beyond its size.
+    if charge.clearing == Some(Clearing::Reset)
+        && !resets::stamp(table, charge.key, now)
+        && charge.is_strict
+    {
+        let outcome = Outcome::refusal(Verdict::TooManyKeys, charge, Duration::ZERO);
+        return Answer {
+            outcome,
+            block: None,
+        };
+    }
+    // The numbers of a reset may be those of a smaller plan, under which a bucket in use looks full.
+    let clears_hits = charge.clearing.is_some()
+        && table
+            .get(charge.key)
+            .is_some_and(|counter| !counter.lifetime(now).is_zero());
     let mut outcome = table.charge(charge, excess, now);
+    outcome.before = outcome.before.max(clears_hits.into());
     outcome.receipt = receipt(charge, outcome, epoch, now);
+    outcome.receipt.generation = resets::generation(table, charge.key);
     let mut block = None;
     // A block and the refilled bucket of a strict limit could be spent at the same moment.
     if wanted > 0 && outcome.verdict == Verdict::Within && !charge.is_strict {
@@ -51,12 +70,16 @@ pub(crate) fn answer(
     Answer { outcome, block }
 }
 
-/// Takes unused tokens back, if they were counted in this epoch and window.
+/// Takes unused tokens back, if they were counted in this epoch, window and generation.
 pub(crate) fn refund(table: &mut Table, charge: Charge, block: Block, epoch: u64, now: Time) {
-    let present = table.charge(charge.with_hits(0), Excess::Dropped, now);
-    let present = receipt(charge, present, epoch, now);
+    // Like a settlement, this read leaves the window in its present calendar.
+    let present = table.charge(charge.with_hits(0), Excess::Counted, now);
+    let present = Receipt {
+        generation: resets::generation(table, charge.key),
+        ..receipt(charge, present, epoch, now)
+    };
     match (charge.limit, table.get(charge.key)) {
-        _ if block.receipt.epoch != epoch => {}
+        _ if block.receipt.epoch != epoch || block.receipt.precedes_reset(present) => {}
         // The bucket may have refilled these tokens since, and other requests may have spent them.
         (Limit::Bucket { seconds, .. }, Some(Counter::Bucket(bucket))) if charge.is_strict => {
             let mut refilled_ns = present.position.saturating_sub(block.receipt.position);
@@ -68,15 +91,15 @@ pub(crate) fn refund(table: &mut Table, charge: Charge, block: Block, epoch: u64
             let bucket = bucket.refunded(block.tokens, refilled_ns, seconds);
             table.put(charge.key, Counter::Bucket(bucket), now);
         }
-        _ if block.receipt == present => {
+        _ if block.receipt.is_valid_at(present) => {
             let hits = -i64::from(block.tokens);
-            table.charge(charge.with_hits(hits), Excess::Dropped, now);
+            table.charge(charge.with_hits(hits), Excess::Counted, now);
         }
         _ => {}
     }
 }
 
-/// Returns the receipt for a charge that has this outcome now.
+/// Returns the receipt for a charge that has this outcome now. It keeps the outcome's generation.
 pub(crate) fn receipt(charge: Charge, outcome: Outcome, epoch: u64, now: Time) -> Receipt {
     let position = if charge.limit.is_window() {
         now.unix.saturating_add(outcome.reset).as_secs()
@@ -85,5 +108,9 @@ pub(crate) fn receipt(charge: Charge, outcome: Outcome, epoch: u64, now: Time) -
     } else {
         0
     };
-    Receipt { epoch, position }
+    Receipt {
+        epoch,
+        position,
+        ..outcome.receipt
+    }
 }

@@ -7,6 +7,8 @@ use weir_model::partition::Partition;
 
 /// The number of groups of limits. Each group has a bound of keys of its own.
 pub(crate) const GROUPS: usize = 4_096;
+/// The group of the stamps of resets, so that they take no room from the keys of their limits.
+pub(crate) const STAMP_GROUP: usize = GROUPS - 1;
 
 /// The identity of a counter: 116 bits of a hash of the request's values, and 12 bits for the group
 /// of its limit. The first 8 bits are the partition.
@@ -41,6 +43,18 @@ impl Key {
     #[must_use]
     pub const fn companion(self, number: u8) -> Self {
         Self([self.0[0] ^ number as u64, self.0[1]])
+    }
+
+    /// Returns the key under which the owner notes this counter's last reset.
+    pub(crate) const fn stamp(self) -> Self {
+        let Self([high, low]) = self.companion(u8::MAX);
+        Self([high, low | STAMP_GROUP as u64])
+    }
+
+    /// Returns true if two keys of one partition differ only in their scopes, as far as the other 52 bits of their
+    /// hashes tell.
+    pub(crate) const fn has_values_of(self, other: Self) -> bool {
+        self.0[1] == other.0[1]
     }
 
     pub(crate) const fn group(self) -> usize {

@@ -11,6 +11,7 @@ extern crate alloc;
 // Cores share its state through atomic operations, which a bare target lacks.
 #[cfg(target_has_atomic = "64")]
 pub mod balancing;
+mod boundaries;
 mod bucket;
 mod counter;
 mod counts;
@@ -30,6 +31,7 @@ mod peer;
 mod reach;
 mod readiness;
 mod recent;
+mod resets;
 mod rules;
 mod shadows;
 mod slots;
@@ -38,12 +40,13 @@ pub mod throttle;
 mod time;
 mod window;
 
+pub use boundaries::Boundaries;
 pub use bucket::Bucket;
 pub use counter::Counter;
 pub use engine::{Decision, Detached, Engine, Scope, Statistics};
 pub use key::Key;
 pub use key_map::KeyMap;
-pub use limit::{Charge, Limit, Outcome, Receipt, Verdict};
+pub use limit::{Charge, Clearing, Limit, Outcome, Receipt, Verdict};
 pub use links::{Output, Ticket};
 pub use message::{
     Answer, Ask, Backup, Block, MAX_COUNTERS_PER_MESSAGE, Message, Record, RecordKind, Recovered,
@@ -51,6 +54,7 @@ pub use message::{
 };
 pub use owners::{Phase, Row};
 pub use readiness::Handicap;
+pub use resets::MAX_REFUND_AGE;
 pub use rules::Mutation;
 pub use slots::Slot;
 pub use time::{MAX_CLOCK_SKEW, TICK, Time};

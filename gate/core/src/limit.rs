@@ -5,7 +5,7 @@ use core::{
     time::Duration,
 };
 
-use crate::{bucket::interval_ns, key::Key};
+use crate::{boundaries::Boundaries, bucket::interval_ns, key::Key, window::Period};
 
 /// An elastic limit may be exceeded by one part in this number.
 const EXCESS_DIVISOR: u64 = 10;
@@ -29,6 +29,8 @@ pub enum Limit {
         seconds: NonZeroU64,
         /// The hits that a window allows.
         quota: u32,
+        /// The windows, unless they are those of UTC and of the first day of each month.
+        boundaries: Option<Boundaries>,
     },
     /// A token bucket. Refused hits cost nothing.
     Bucket {
@@ -74,10 +76,21 @@ impl Limit {
         ))
     }
 
-    /// Returns the length of its windows; `None` if it has none.
-    pub(crate) const fn window(self) -> Option<NonZeroU64> {
+    /// Returns its windows; `None` if it has none.
+    pub(crate) const fn window(self) -> Option<Period> {
         match self {
-            Self::Window { seconds, .. } | Self::Quota { seconds, .. } => Some(seconds),
+            Self::Window { seconds, .. } => Some(Period {
+                seconds,
+                boundaries: None,
+            }),
+            Self::Quota {
+                seconds,
+                boundaries,
+                ..
+            } => Some(Period {
+                seconds,
+                boundaries,
+            }),
             Self::Bucket { .. } | Self::Slots { .. } => None,
         }
     }
@@ -166,6 +179,17 @@ pub struct Charge {
     pub headroom: u32,
     /// True if the bucket of the request's holder has admitted it.
     pub is_within_minimum: bool,
+    /// The further effect of a charge that empties its counter.
+    pub clearing: Option<Clearing>,
+}
+
+/// The further effect of a charge that empties its counter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Clearing {
+    /// Earlier hits are no longer refunded.
+    Reset,
+    /// The key's elastic buckets of all periods are emptied. The count in the outcome is the number of those in use.
+    AllPeriods,
 }
 
 impl Charge {
@@ -182,6 +206,7 @@ impl Charge {
             max_overdraft: 0,
             headroom: 0,
             is_within_minimum: false,
+            clearing: None,
         }
     }
 
@@ -191,7 +216,17 @@ impl Charge {
         Self {
             hits,
             overdraft: 0,
+            clearing: None,
             ..self
+        }
+    }
+
+    /// Returns a charge that empties the same counter.
+    #[must_use]
+    pub const fn cleared(self, clearing: Option<Clearing>) -> Self {
+        Self {
+            clearing,
+            ..self.with_hits(-i64::MAX)
         }
     }
 
@@ -271,11 +306,35 @@ pub struct Receipt {
     /// The end of a window in seconds since the Unix epoch, the owner's clock for a strict bucket, or the number
     /// of a slot.
     pub position: u64,
+    /// The number of the counter's last reset; 0 if it had none recently.
+    pub generation: u64,
 }
 
 impl Receipt {
     /// The epoch of hits that a server has counted against its own share.
     pub(crate) const WITHOUT_OWNER: u64 = u64::MAX;
+
+    /// Returns the receipt of a counter without a recent reset.
+    pub(crate) const fn new(epoch: u64, position: u64) -> Self {
+        Self {
+            epoch,
+            position,
+            generation: 0,
+        }
+    }
+
+    /// Returns true if the counter, whose receipt is now `present`, was reset since this receipt.
+    pub(crate) const fn precedes_reset(self, present: Self) -> bool {
+        self.generation < present.generation
+    }
+
+    /// Returns true if the counter, whose receipt is now `present`, still has the hits of this receipt.
+    #[must_use]
+    pub const fn is_valid_at(self, present: Self) -> bool {
+        self.epoch == present.epoch
+            && self.position == present.position
+            && !self.precedes_reset(present)
+    }
 }
 
 /// The result of a charge. The count of a bucket is the number of its missing tokens.

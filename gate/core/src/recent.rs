@@ -13,7 +13,7 @@ use crate::{
     counter::Counter,
     key::Key,
     key_map::KeyMap,
-    limit::{Charge, Limit, Outcome, Verdict},
+    limit::{Charge, Clearing, Limit, Outcome, Verdict},
     message::{Answer, Ask, Block},
     peer::Pending,
     time::{TICK, Time},
@@ -170,6 +170,12 @@ impl Recent {
         now: Duration,
     ) -> Option<(Charge, Block)> {
         let Ask { charge, wanted, .. } = request.ask;
+        if charge.clearing == Some(Clearing::AllPeriods) {
+            let keys = self.shards[charge.key.partition().index()].entries.keys();
+            for key in Vec::from_iter(keys.filter(|key| key.has_values_of(charge.key))) {
+                self.forget_refusal(key);
+            }
+        }
         let Some(entry) = self.shards[charge.key.partition().index()]
             .entries
             .value_mut(charge.key)
@@ -178,7 +184,8 @@ impl Recent {
         };
         entry.is_borrowing &= wanted == 0;
         let Answer { outcome, block } = answer?;
-        let is_replaced = block.is_some() || entry.limit != charge.limit;
+        let is_replaced =
+            block.is_some() || entry.limit != charge.limit || charge.clearing.is_some();
         let unused = is_replaced.then(|| entry.take_block(charge.key)).flatten();
         entry.note(request, outcome, now);
         if block.is_some() {
@@ -338,11 +345,10 @@ impl Entry {
         self.count = outcome.after;
         // The owner has counted these tokens within the limit, whatever came after them.
         let count = charge.ceiling().saturating_sub(hits.into());
-        Some(Outcome::at(
-            charge,
-            outcome.before.min(count),
-            outcome.reset,
-        ))
+        Some(Outcome {
+            receipt: block.receipt,
+            ..Outcome::at(charge, outcome.before.min(count), outcome.reset)
+        })
     }
 
     fn plan(&mut self, charge: Charge, servers: NonZeroU32, tick: u64, now: Duration) -> Plan {

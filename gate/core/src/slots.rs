@@ -61,9 +61,17 @@ impl GrantedSlots {
             ends.len() - usize::from(ends.contains_key(&number))
         });
         let outcome = Outcome::at(charge, others as u64, RENEWAL_PERIOD);
-        if charge.hits <= 0 || outcome.verdict != Verdict::Within {
+        let is_quiet = self.is_quiet(key.partition(), now);
+        if charge.hits <= 0 && is_quiet {
+            // No slot is free until the renewals have arrived.
+            Outcome::at(
+                charge,
+                outcome.before.max(charge.limit.capacity()),
+                QUIET_TIME,
+            )
+        } else if charge.hits <= 0 || outcome.verdict != Verdict::Within {
             outcome
-        } else if now < self.quiet_until[key.partition().index()] {
+        } else if is_quiet {
             Outcome::refusal(Verdict::Over, charge, QUIET_TIME)
         } else if self.renew(Slot { key, number }, now) {
             outcome
@@ -136,5 +144,22 @@ impl HeldSlots {
     pub(crate) fn count(&self, key: Key) -> u64 {
         let slot = |number| Slot { key, number };
         self.all.range(slot(0)..=slot(u64::MAX)).count() as u64
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::limit::Limit;
+
+    #[test]
+    fn a_read_finds_no_free_slot_while_renewals_arrive() {
+        let read = Charge::new(Key([0, 0]), Limit::Slots { slots: 3 }, 0);
+        let mut slots = GrantedSlots::new();
+        slots.await_renewals(read.key.partition(), Duration::ZERO);
+        assert_eq!(
+            [Duration::ZERO, QUIET_TIME].map(|now| slots.grant(read, 0, now).before),
+            [3, 0]
+        );
     }
 }

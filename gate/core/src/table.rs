@@ -8,9 +8,10 @@ use weir_model::partition::{PARTITIONS, Partition};
 use crate::{
     counter::{Counter, Excess},
     crowding::{Room, shared_room},
-    key::{GROUPS, Key},
+    key::{GROUPS, Key, STAMP_GROUP},
     key_map::KeyMap,
     limit::{Charge, Outcome, Verdict},
+    resets,
     time::{TICK, Time},
 };
 
@@ -63,9 +64,19 @@ pub(crate) struct DetachedShard {
     shard: Shard,
     /// The keys that the table does not count yet.
     added: Vec<Key>,
+    /// False if the table had no stamp of a reset. Only an attached partition gets one.
+    may_have_stamps: bool,
 }
 
 impl DetachedShard {
+    /// Returns the [generation](resets::generation) of a counter.
+    pub(crate) fn generation(&self, key: Key) -> u64 {
+        match self.may_have_stamps {
+            true => resets::generation_in(self.shard.counters.get(key.stamp()).copied()),
+            false => 0,
+        }
+    }
+
     /// Applies a charge. Returns `None` for a new key if `max_added` were added already.
     pub(crate) fn charge(
         &mut self,
@@ -171,6 +182,7 @@ impl Table {
         DetachedShard {
             shard: Shard { counters, ..*shard },
             added: Vec::new(),
+            may_have_stamps: self.has_keys_of(STAMP_GROUP),
         }
     }
 
@@ -458,7 +470,15 @@ mod tests {
 
     fn hit(table: &mut Table, key: u64, ms: u64) -> Verdict {
         let seconds = NonZeroU64::MIN;
-        let charge = Charge::new(Key([key << 56, 0]), Limit::Quota { seconds, quota: 1 }, 1);
+        let charge = Charge::new(
+            Key([key << 56, 0]),
+            Limit::Quota {
+                seconds,
+                quota: 1,
+                boundaries: None,
+            },
+            1,
+        );
         table.charge(charge, Excess::Dropped, at(ms)).verdict
     }
 

@@ -1,5 +1,7 @@
 //! The limits of one request to the gateway: all admit it, or none counts it.
 
+mod moving;
+
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
@@ -164,7 +166,7 @@ impl Reservation {
             }
             // Kept hits can return only to the place where they were counted.
             outcome.receipt = self.outcomes[index].receipt;
-        } else if outcome.receipt == self.outcomes[index].receipt {
+        } else if self.outcomes[index].receipt.is_valid_at(outcome.receipt) {
             self.charges[index].hits += more.hits;
         } else {
             // The earlier hits are in another window or epoch, and can return only there.

@@ -17,7 +17,7 @@ use weir_gate_core::{Charge, Handicap, Key, Outcome, Verdict, crowding::Room};
 use weir_proto::gate::v1::Level;
 
 use crate::{
-    PerLimit,
+    PerLimit, clock,
     membership::{Membership, unreached_owners},
     metrics::{self, Metric},
     peers::hub::{Hub, Waiting},
@@ -130,12 +130,20 @@ impl Counting {
         self.charge_all(&reads, OPERATOR_PATIENCE).await
     }
 
-    /// Gives a key its whole limit again. Returns false if its owner has not confirmed that.
-    pub async fn reset(&self, charge: Charge) -> bool {
-        let outcomes = self
-            .charge_all(&[charge.with_hits(-i64::MAX)], OPERATOR_PATIENCE)
-            .await;
-        outcomes.iter().all(|outcome| outcome.has_owner())
+    /// Empties the counters of [cleared](Charge::cleared) charges. Returns the number of those that were in use, or
+    /// `None` if an owner has not confirmed it.
+    pub async fn clear(&self, charges: &[Charge]) -> Option<usize> {
+        let outcomes = self.charge_all(charges, OPERATOR_PATIENCE).await;
+        let was_used = |outcome: &Outcome| {
+            (outcome.has_owner() && outcome.verdict == Verdict::Within)
+                .then_some(usize::from(outcome.before > 0))
+        };
+        outcomes.iter().map(was_used).sum()
+    }
+
+    /// Returns the time since the Unix epoch on the clock by which windows end.
+    pub fn unix_time(&self) -> Duration {
+        clock::now().unix
     }
 
     /// Sends the levels of this gate's throttles to the other gates. Call it with each tick.

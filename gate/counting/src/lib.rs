@@ -17,7 +17,7 @@ mod records;
 mod seed;
 mod settings;
 
-pub use weir_gate_core::{Charge, Key, Limit, Outcome, Verdict};
+pub use weir_gate_core::{Charge, Clearing, Key, Limit, Outcome, Verdict};
 pub use weir_proto::gate::v1::Level;
 
 pub use self::{

@@ -15,6 +15,7 @@ pub(crate) fn encode_counter((Key([key_high, key_low]), counter): (Key, Counter)
             full_in_ns: bucket.full_at_ns,
             tokens: bucket.tokens.get(),
             burst: bucket.burst,
+            has_only_use: bucket.has_only_use,
         }),
     });
     v1::Counter {
@@ -32,6 +33,7 @@ pub(crate) fn decode_counter(counter: v1::Counter) -> Result<(Key, Counter), Wir
             full_at_ns: bucket.full_in_ns,
             tokens: required(NonZeroU32::new(bucket.tokens), "Bucket.tokens")?,
             burst: bucket.burst,
+            has_only_use: bucket.has_only_use,
         }),
     };
     Ok((Key([counter.key_high, counter.key_low]), state))

@@ -9,7 +9,7 @@ use std::{
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use weir_admission::{
-    Admission, CallDecision, CallError, CallPreview, Field, ResetError, usage::Usage,
+    Admission, CallDecision, CallError, CallPreview, Field, ResetError, ResetKey, usage::Usage,
 };
 use weir_counting::Counting;
 use weir_gate_experiments::{Live, Overlay};
@@ -250,7 +250,7 @@ impl Gateway {
     ) -> Result<CallDecision, CallError> {
         match self.policy() {
             Some(policy) => policy.rules.take(action, fields).await,
-            None => Ok(CallDecision::no_policy()),
+            None => Ok(CallDecision::no_policy(fields)),
         }
     }
 
@@ -272,7 +272,7 @@ impl Gateway {
         match self.policy() {
             Some(policy) => policy.rules.preview_call(action, fields).await,
             None => Ok(CallPreview {
-                decision: CallDecision::no_policy(),
+                decision: CallDecision::no_policy(fields),
                 limits: Vec::new(),
             }),
         }
@@ -290,8 +290,26 @@ impl Gateway {
     }
 
     /// Gives a key its whole limit again; `None` without a policy.
-    pub async fn reset(&self, limit: &str, key: &str) -> Option<Result<String, ResetError>> {
+    pub async fn reset(&self, limit: &str, key: &str) -> Option<Result<ResetKey, ResetError>> {
         Some(self.policy()?.rules.reset(limit, key).await)
+    }
+
+    /// Resets a call's keys in the limits of its action that allow it, and returns their number.
+    pub async fn reset_call(&self, action: &[u8], fields: &[Field<'_>]) -> Result<u32, CallError> {
+        self.policy()
+            .ok_or(CallError::NoPolicy)?
+            .rules
+            .reset_call(action, fields)
+            .await
+    }
+
+    /// Moves a customer's running months to its present calendar. Returns false without a policy.
+    pub async fn align_months(&self, customer: &str) -> bool {
+        let Some(policy) = self.policy() else {
+            return false;
+        };
+        policy.rules.align_months(customer).await;
+        true
     }
 
     /// Returns the policy in force, if there is one yet.

@@ -2,10 +2,13 @@
 //!
 //! Each is one byte with its file descriptor, the length of its state in four bytes, and that state. The two
 //! processes may be different versions, so this form must stay.
+//!
+//! A request travels in the same form, with a socket for its response. Both begin with a zero byte, which no state of a
+//! connection does. A version that knows no requests closes that socket.
 
 use std::{
     io::{self, IoSlice, IoSliceMut},
-    os::fd::{AsRawFd as _, BorrowedFd, FromRawFd as _, OwnedFd, RawFd},
+    os::fd::{AsFd as _, AsRawFd as _, BorrowedFd, FromRawFd as _, OwnedFd, RawFd},
     sync::Arc,
     time::Duration,
 };
@@ -13,7 +16,7 @@ use std::{
 use futures::stream::{self, Stream};
 use nix::{
     cmsg_space,
-    sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, recvmsg, sendmsg},
+    sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, recv, recvmsg, sendmsg},
 };
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _, Interest},
@@ -24,7 +27,20 @@ use tokio::{
 use tracing::warn;
 
 /// Time limit for sending one connection. Then it and all further ones are closed instead.
-const SEND_TIMEOUT: Duration = Duration::from_secs(10);
+const SEND_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time limit for the response to a request. Then its effect is unknown.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The first byte of a request and of its response.
+const REQUEST: u8 = 0;
+
+/// The reason why a request has no response.
+#[derive(Debug, PartialEq, Eq)]
+pub enum NoResponse {
+    /// There is no next process, or it does not know the request.
+    Refused,
+    /// The next process has the request, and may still carry it out.
+    Overdue,
+}
 
 /// The way to the next process, once there is one. It closes with the last clone.
 #[derive(Clone, Default)]
@@ -32,7 +48,7 @@ pub struct Successor(Arc<Mutex<Option<UnixStream>>>);
 
 impl Successor {
     /// Sets the channel to a process that takes connections.
-    pub async fn connect(self, channel: Option<UnixStream>) {
+    pub async fn connect(&self, channel: Option<UnixStream>) {
         *self.0.lock().await = channel;
     }
 
@@ -48,6 +64,47 @@ impl Successor {
             Err(error) => warn!(%error, "cannot pass connections to the new process; closing them"),
         }
         place.is_some()
+    }
+
+    /// Sends a request to the next process, and returns its response.
+    pub async fn ask(&self, request: &[u8]) -> Result<Vec<u8>, NoResponse> {
+        let (mut own, other) = UnixStream::pair().map_err(|_| NoResponse::Refused)?;
+        if !self
+            .pass(other.as_fd(), &[&[REQUEST], request].concat())
+            .await
+        {
+            return Err(NoResponse::Refused);
+        }
+        drop(other);
+        let mut response = Vec::new();
+        match timeout(RESPONSE_TIMEOUT, own.read_to_end(&mut response)).await {
+            Err(_) => Err(NoResponse::Overdue),
+            Ok(_) => request_in(&response)
+                .map(Vec::from)
+                .ok_or(NoResponse::Refused),
+        }
+    }
+}
+
+/// Returns the request that an arrival has in place of a state.
+pub fn request_in(state: &[u8]) -> Option<&[u8]> {
+    state.strip_prefix(&[REQUEST])
+}
+
+/// Returns true if the previous process no longer waits for the response on this socket.
+pub fn is_abandoned(socket: &OwnedFd) -> bool {
+    recv(socket.as_raw_fd(), &mut [0], MsgFlags::MSG_DONTWAIT) == Ok(0)
+}
+
+/// Sends the response to the request that came with this socket.
+pub async fn respond(socket: OwnedFd, response: &[u8]) {
+    if let Ok(mut socket) = UnixStream::from_std(socket.into()) {
+        // This fails only if the previous process no longer waits.
+        let _ = timeout(
+            SEND_TIMEOUT,
+            socket.write_all(&[&[REQUEST], response].concat()),
+        )
+        .await;
     }
 }
 

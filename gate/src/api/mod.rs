@@ -2,8 +2,10 @@
 //!
 //! Both only translate. `weir-admission` decides about each call, as it does for the requests of the proxy.
 
+mod calls;
 mod http;
 mod redis;
+mod relay;
 mod token;
 
 use std::{sync::Arc, time::Duration};
@@ -13,11 +15,11 @@ use weir_gate_experiments::Outbox;
 use weir_proxy::Gateway;
 use weir_serving::listen::{Closing, Listener};
 
-pub(crate) use self::{redis::RedisPort, token::Token};
+pub(crate) use self::{redis::RedisPort, relay::Relay, token::Token};
 
 /// Maximum number of connections on each port. Further ones wait.
 const MAX_CONNECTIONS: usize = 10_000;
-/// Maximum size of a command or a body. A larger one ends its connection.
+/// Maximum size of a command or a body. A larger one is an error.
 const MAX_CALL_BYTES: usize = 16 << 10;
 /// Time limit for an incomplete call, and for a client that reads no replies. Then the connection is closed.
 const STALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -27,6 +29,7 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) struct Api {
     pub gateway: Gateway,
     pub counting: Counting,
+    pub relay: Relay,
     pub outbox: Arc<Outbox>,
     /// The token that callers must send, if the gate file names one.
     pub token: Option<Token>,

@@ -6,6 +6,7 @@ mod closed_ports;
 mod departure;
 mod error;
 mod gate_file;
+mod months;
 mod plan;
 mod ports;
 mod previous;

@@ -2,7 +2,7 @@
 //!
 //! The new process gets the sockets as file descriptors, whose numbers stand in variables. Its standard
 //! input is a socket, to which it writes one byte when it serves, and on which it may then receive open
-//! connections. The two processes may be different versions, so these names and forms must stay.
+//! connections and tickets. The two processes may be different versions, so these names and forms must stay.
 
 use std::{
     collections::BTreeMap,

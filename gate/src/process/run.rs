@@ -25,6 +25,7 @@ use super::{
     announcement::Addresses,
     ca_files, closed_ports, departure,
     error::StartError,
+    months,
     plan::Plan,
     ports::Ports,
     previous::PreviousProcess,
@@ -36,6 +37,7 @@ use super::{
 };
 use crate::{
     admin,
+    api::Relay,
     console::Console,
     experiment_store::Alone,
     judging::Judging,
@@ -120,10 +122,10 @@ async fn serve(
     }
     let channel = (inheritance
         .predecessor
-        .filter(|_| ports.api_redis.is_some()))
+        .filter(|_| ports.api_redis.is_some() || ports.api_http.is_some()))
     .and_then(|old| old.channel().ok());
     let takes_connections = channel.is_some();
-    let successor = applications.start_api(ports, &plan, &parts, channel);
+    let relay = applications.start_api(ports, &plan, &parts, channel);
     set_judging(true);
     announce(&addresses);
     match inheritance.predecessor {
@@ -139,11 +141,11 @@ async fn serve(
         drop(inheritance);
         parts.counting.stop_accepting();
         set_judging(false);
-        successor.connect(new.channel).await;
+        relay.successor.connect(new.channel).await;
         tokio::join!(
             operators.drain(drain),
             clients.drain(drain),
-            hand_over(applications, &parts, drain),
+            hand_over(applications, relay, &parts, drain),
             previous.end(drain)
         );
         tokio::join!(
@@ -171,9 +173,13 @@ async fn serve(
     ended
 }
 
-/// Leaves the applications to the new process, and then the counters, so that the slots of all tickets return first.
-async fn hand_over(mut applications: Servers, parts: &RunningGate, drain: Duration) {
-    let _ = timeout(LAST_CALLS_TIMEOUT, applications.drain(drain)).await;
+/// Leaves the applications and their tickets to the new process, and then the counters, so that the slots of tickets
+/// which it does not take return first.
+async fn hand_over(mut applications: Servers, relay: Relay, parts: &RunningGate, drain: Duration) {
+    let _ = tokio::join!(
+        relay.pass_on(parts.gateway.admission().clone()),
+        timeout(LAST_CALLS_TIMEOUT, applications.drain(drain))
+    );
     parts.gateway.admission().close_tickets();
     let late_calls = async {
         applications.drain(drain).await;
@@ -251,8 +257,8 @@ async fn start_parts(
     ca_files::follow(gateway.clone());
     closed_ports::report(plan, gateway.clone());
     if let Some(path) = plan.requests_path() {
-        tokio::spawn(KEYS.follow(path, gateway.admission().clone()));
-        tokio::spawn(OVERRIDES.follow(path, gateway.admission().clone()));
+        tokio::spawn(KEYS.follow(path, gateway.clone()));
+        tokio::spawn(OVERRIDES.follow(path, gateway.clone()));
     }
     if let Some(file) = plan.requests.take() {
         file.follow(gateway, parts.versions.clone());
@@ -271,6 +277,7 @@ async fn start_parts(
         ));
         tokio::spawn(feed::follow(node_socket, state_dir, gateway));
     }
+    tokio::spawn(months::follow(parts.clone()));
     tokio::spawn(parts.sampler.clone().sample());
     tokio::spawn(parts.sampler.clone().rotate_keys());
     Ok(parts)

@@ -4,14 +4,11 @@ use std::{mem, time::Duration};
 
 use tokio::{net::UnixStream, sync::watch, task::JoinSet, time::timeout};
 use tracing::warn;
-use weir_serving::{
-    hand_over::Successor,
-    listen::{Closing, Listener},
-};
+use weir_serving::listen::{Closing, Listener};
 
 use super::{error::StartError, plan::Plan, ports::Ports};
 use crate::{
-    api::{Api, RedisPort},
+    api::{Api, RedisPort, Relay},
     parts::RunningGate,
 };
 
@@ -70,26 +67,28 @@ impl Servers {
         plan: &Plan,
         parts: &RunningGate,
         predecessor: Option<UnixStream>,
-    ) -> Successor {
+    ) -> Relay {
+        let relay = Relay::default();
         let api = Api {
             gateway: parts.gateway.clone(),
             counting: parts.counting.clone(),
             outbox: parts.outbox.clone(),
+            relay: relay.clone(),
             token: plan.token.clone(),
         };
-        let successor = Successor::default();
+        let (connections, inheritance) = api.clone().inherit(predecessor);
+        self.spawn(|_| inheritance);
         if let Some((listener, address)) = ports.api_redis.zip(ports.addresses.api_redis) {
             let port = RedisPort {
                 api: api.clone(),
                 address,
-                successor: successor.clone(),
             };
-            self.spawn(|closing| port.serve(listener, predecessor, closing));
+            self.spawn(|closing| port.serve(listener, connections, closing));
         }
         if let Some(listener) = ports.api_http {
             self.spawn(|closing| api.serve_http(listener, closing));
         }
-        successor
+        relay
     }
 
     /// Closes the ports, and waits until all requests are answered.

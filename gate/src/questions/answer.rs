@@ -139,13 +139,32 @@ async fn reset(
     gateway: &Gateway,
     ResetQuestion { limit, key }: ResetQuestion,
 ) -> Result<GateReply, Obstacle> {
-    let key = gateway.reset(&limit, &key).await.ok_or(NO_POLICY)??;
+    let weir_admission::ResetKey {
+        key,
+        parts,
+        was_used,
+    } = gateway.reset(&limit, &key).await.ok_or(NO_POLICY)??;
     info!(limit, ?key, "reset a counter");
-    let text = match key.as_str() {
+    let mut text = match key.as_str() {
+        key if !was_used && !key.is_empty() => format!(
+            "{} had used nothing of the limit {limit}; `weir explain` shows the key of a request or a call",
+            key.escape_debug()
+        ),
         "" => format!("limit {limit} is whole again"),
         key => format!("{} has the whole limit {limit} again", key.escape_debug()),
     };
-    reply(&json!({ "limit": limit, "key": key }), text)
+    if parts.len() > 1 || !was_used {
+        text.extend(
+            parts
+                .iter()
+                .map(|(name, value)| format!("\n  {name}: {}", value.escape_debug())),
+        );
+    }
+    let parts = serde_json::Value::from_iter(parts);
+    reply(
+        &json!({ "limit": limit, "key": key, "existed": was_used, "parts": parts }),
+        text,
+    )
 }
 
 fn tail(gateway: &Gateway, question: TailQuestion) -> Result<GateReply, Obstacle> {

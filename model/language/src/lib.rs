@@ -10,6 +10,7 @@
 //! [`requests`] file.
 #![forbid(unsafe_code)]
 
+pub mod calendar;
 mod compile;
 mod conflict;
 mod defaults;

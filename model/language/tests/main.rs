@@ -20,6 +20,7 @@ mod one_host;
 mod requests_actions;
 mod requests_auth;
 mod requests_blocks;
+mod requests_calendars;
 mod requests_costs;
 mod requests_file;
 mod requests_limits;

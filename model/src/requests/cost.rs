@@ -12,6 +12,8 @@ pub struct AnswerCost {
     pub reserve: Option<NonZeroU32>,
     /// The most tokens that a compressed prompt is assumed to have, if the file states that.
     pub compressed_prompt: Option<NonZeroU32>,
+    /// `credits` or `units`, if a limit with actions has that unit. A call without `tokens` then takes its `cost`.
+    pub credit_unit: Option<&'static str>,
 }
 
 /// The place of the cost.

@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use tokio::{sync::watch, time::sleep};
+use weir_coord::zookeeper::table::Freshness;
 use weir_coord_core::partitions::StrictSince;
 use weir_model::{
     experiment::{Record, Section},
-    requests::Requests,
+    requests::{Requests, Setting},
+    time::millis,
 };
 use weir_system::unix_time;
 
@@ -28,10 +30,17 @@ pub async fn follow_strict_since(mut copy: LocalCopy, times: watch::Sender<Stric
         let text = copy.texts.borrow_and_update().clone();
         let document = copy.document.borrow_and_update().clone();
         let now = unix_time();
+        let has_own_months = {
+            let overrides = copy.overrides.borrow();
+            overrides.freshness != Freshness::Current
+                || overrides
+                    .rows(millis(now))
+                    .any(|one| matches!(one.setting, Setting::MonthStarts(_)))
+        };
         times.send_replace(match (text, document) {
             (None, _) if is_whole => StrictSince::NO_STRICT_LIMIT,
             (Some(text), Some(document)) if is_whole && document.stored == text => {
-                strict_since(&document.requests, now.as_secs())
+                strict_since(&document.requests, now.as_secs(), has_own_months)
             }
             _ => StrictSince::UNKNOWN,
         });
@@ -45,9 +54,11 @@ pub async fn follow_strict_since(mut copy: LocalCopy, times: watch::Sender<Stric
     }
 }
 
-fn strict_since(requests: &Requests, now_s: u64) -> StrictSince {
+fn strict_since(requests: &Requests, now_s: u64, has_own_months: bool) -> StrictSince {
     let strict = requests.limits.iter().filter(|limit| limit.is_strict);
-    let earliest = strict.map(|limit| limit.counts_since_s(now_s)).min();
+    let earliest = strict
+        .map(|limit| limit.counts_since_s(now_s, has_own_months))
+        .min();
     earliest.map_or(StrictSince::NO_STRICT_LIMIT, StrictSince)
 }
 
@@ -74,13 +85,15 @@ mod tests {
                  [[route]]\nname = \"r\"\npath = \"/\"\nservice = \"s\"\nauth = []\n{limits}"
             );
             let requests = parse(&text, Scope::Fleet).unwrap();
-            NOW_S.checked_sub(strict_since(&requests, NOW_S).0)
+            NOW_S.checked_sub(strict_since(&requests, NOW_S, true).0)
         };
         let elastic = "quota = \"9 requests/month\"";
         let month = "quota = \"9 requests/month\"\npromise = \"strict\"";
         let hour = "quota = \"9 requests/h\"\npromise = \"strict\"";
         let rate = "rate = \"2 requests/min\"\nburst = \"5 requests\"\nwait = \"4s\"\npromise = \"strict\"";
         assert_eq!(age(&[elastic]), None);
+        let local_month = format!("{month}\ntime_zone = \"Asia/Tokyo\"");
+        assert_eq!(age(&[&local_month]), Some(32 * 86_400));
         assert_eq!(age(&[elastic, rate]), Some(3 * 60 + 5));
         assert_eq!(age(&[rate, hour]), Some(30 * 60));
         assert_eq!(age(&[month, hour]), Some((14 * 24 + 12) * 3_600 + 30 * 60));

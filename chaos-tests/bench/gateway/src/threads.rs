@@ -68,6 +68,7 @@ fn rate(engines: &[&Counting], keys: usize) -> Result<f64> {
 /// Hashes a client's name to its key and charges that, as a request does.
 fn decide(engine: &Counting, cpu: usize, keys: usize) -> Result<f64> {
     const LIMIT: Limit = Limit::Quota {
+        boundaries: None,
         seconds: NonZeroU64::new(3_600).unwrap(),
         quota: u32::MAX,
     };

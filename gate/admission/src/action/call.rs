@@ -3,22 +3,26 @@
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use weir_counting::{Charge, Counting};
-use weir_gate_core::crowding;
+use weir_gate_core::{MAX_REFUND_AGE, crowding};
 use weir_language::quantity;
 use weir_model::{
     prefix::Prefix,
-    requests::{Action, Allowance, Per, RequestLimit, Terms, push_attribute},
+    requests::{Action, Allowance, AnswerCost, Per, RequestLimit, Terms, push_attribute},
     usage::Sums,
 };
 
 use super::{
     error::CallError,
-    fields::{Field, values},
+    fields::{Field, HOLD, IDEMPOTENCY_KEY, WITH_LIMITS, switch, values},
 };
-use crate::{limit::Rule, requester::Requester};
+use crate::{
+    limit::Rule,
+    repetitions::{Claim, Digest, MAX_KEY_BYTES, Repetitions},
+    requester::Requester,
+};
 
 /// The longest life of a ticket.
-const MAX_HOLD: Duration = Duration::from_hours(1);
+const MAX_HOLD: Duration = MAX_REFUND_AGE;
 /// The room that a key gets at first.
 const EXPECTED_KEY_BYTES: usize = 48;
 
@@ -30,10 +34,12 @@ pub(super) struct Call<'a> {
     pub(super) customer: Option<&'a str>,
     user: Option<&'a [u8]>,
     pub(super) address: Option<IpAddr>,
-    cost: u64,
-    tokens: Option<u64>,
+    pub(super) cost: Option<u64>,
+    pub(super) tokens: Option<u64>,
     pub(super) plan: Option<&'a str>,
     pub(super) hold: Option<Duration>,
+    pub(super) idempotency_key: Option<&'a [u8]>,
+    pub(super) with_limits: bool,
     pub(super) terms: Terms<'a>,
 }
 
@@ -44,10 +50,27 @@ impl<'a> Call<'a> {
         fields: &'a [Field<'a>],
     ) -> Result<Self, CallError> {
         let names = [
-            "customer", "user", "plan", "address", "cost", "tokens", "hold",
+            "customer",
+            "user",
+            "plan",
+            "address",
+            "cost",
+            "tokens",
+            HOLD,
+            IDEMPOTENCY_KEY,
+            WITH_LIMITS,
         ];
-        let [customer, user, plan, address, cost, tokens, hold] =
-            values(fields, names, &action.attributes)?;
+        let [
+            customer,
+            user,
+            plan,
+            address,
+            cost,
+            tokens,
+            hold,
+            idempotency_key,
+            with_limits,
+        ] = values(fields, names, &action.attributes)?;
         let hold_time = |text| {
             quantity::duration(text)
                 .ok()
@@ -64,7 +87,16 @@ impl<'a> Call<'a> {
                 .unless_empty()
                 .parse("an IP address without a port", |text| text.parse().ok())?,
             terms: Terms::default(),
-            cost: cost.amount()?.unwrap_or(1),
+            cost: cost.amount()?,
+            idempotency_key: match idempotency_key.unless_empty().text {
+                Some(key) if key.len() > MAX_KEY_BYTES => {
+                    return Err(CallError::LongKey(key.len()));
+                }
+                key => key,
+            },
+            with_limits: with_limits
+                .parse("1 or 0", |text| switch(text.as_bytes()))?
+                .unwrap_or(false),
             tokens: tokens.amount()?,
             hold: hold.parse(
                 "a time with a unit, such as 30s, above 0 and at most 1h",
@@ -88,25 +120,69 @@ impl<'a> Call<'a> {
     /// Returns the amount that the call takes from a limit.
     pub(super) fn amount(&self, limit: &RequestLimit) -> u64 {
         match (&limit.cost, limit.allowance) {
-            (Some(cost), _) => (self.tokens)
+            (Some(cost), _) => self
+                .stated(cost)
                 .unwrap_or_else(|| cost.reserve.map_or(1, |reserve| reserve.get().into())),
             (None, Allowance::Concurrent { .. }) => 1,
-            (None, _) => self.cost,
+            (None, _) => self.cost.unwrap_or(1),
         }
+    }
+
+    /// Returns the amount that the call states for a limit in tokens or credits.
+    fn stated(&self, unit: &AnswerCost) -> Option<u64> {
+        self.tokens.or(unit.credit_unit.and(self.cost))
+    }
+
+    /// Looks the call up by its idempotency key, if it has one. Each `verb` has keys of its own.
+    pub(super) async fn claim<'r>(
+        &self,
+        verb: &str,
+        repetitions: &'r Repetitions,
+    ) -> Result<Option<Claim<'r>>, CallError> {
+        let Some(key) = self.idempotency_key else {
+            return Ok(None);
+        };
+        let scope = [verb, &self.action.name, self.customer.unwrap_or_default()].map(str::as_bytes);
+        let id = Digest::of(scope.into_iter().chain([key]));
+        Ok(Some(repetitions.claim(id, self.fingerprint()).await?))
+    }
+
+    /// Returns a hash of the fields as they were sent, whatever their order and the case of their names.
+    fn fingerprint(&self) -> Digest {
+        let mut fields = Vec::new();
+        for &[name, value] in self.fields {
+            let is_attribute = self
+                .action
+                .attributes
+                .iter()
+                .any(|known| known.as_bytes() == name);
+            match name.to_ascii_lowercase() {
+                _ if value.is_empty() => {}
+                _ if is_attribute => fields.push((name.to_vec(), value)),
+                name if name == WITH_LIMITS.as_bytes() => {
+                    fields.extend(self.with_limits.then_some((name, &b"1"[..])))
+                }
+                name => fields.push((name, value)),
+            }
+        }
+        fields.sort_unstable();
+        Digest::of(fields.iter().flat_map(|(name, value)| [&name[..], value]))
     }
 
     /// Returns the usage of an admitted call. Without `tokens`, the largest `reserve` of its limits is the estimate.
     pub(super) fn usage(&self, limits: &[Arc<Rule>]) -> Sums {
-        let reserves = limits
-            .iter()
-            .filter_map(|rule| rule.limit.cost.as_ref()?.reserve);
-        let estimate = reserves
-            .max()
-            .filter(|_| self.tokens.is_none())
-            .map_or(0, |reserve| reserve.get().into());
+        let reserves = limits.iter().filter_map(|rule| {
+            rule.limit
+                .cost
+                .as_ref()
+                .filter(|unit| self.stated(unit).is_none())?
+                .reserve
+        });
+        let estimate = reserves.max().map_or(0, |reserve| reserve.get().into());
         Sums {
             requests: 1,
-            cost: self.cost,
+            succeeded: 1,
+            cost: self.cost.unwrap_or(1),
             tokens: self.tokens.unwrap_or(estimate),
             estimated_tokens: estimate,
             ..Sums::default()
@@ -116,7 +192,16 @@ impl<'a> Call<'a> {
     /// Returns the charge for a limit that does not leave the call out.
     pub(super) fn charge(&self, rule: &Rule, allowance: Allowance) -> Charge {
         let key = self.key(&rule.limit);
-        let charge = |hits| rule.charge(self.counting, &key, allowance, hits, Duration::MAX);
+        let charge = |hits| {
+            rule.charge(
+                self.counting,
+                &key,
+                allowance,
+                self.terms,
+                hits,
+                Duration::MAX,
+            )
+        };
         match u32::try_from(self.amount(&rule.limit)) {
             Ok(hits) if hits <= allowance.capacity() => charge(hits),
             // The owner refuses this, and still reports the count.
@@ -124,18 +209,18 @@ impl<'a> Call<'a> {
         }
     }
 
+    /// Returns an error if the call lacks a value of a limit's key.
+    pub(super) fn check_key(&self, rule: &Rule) -> Result<(), CallError> {
+        let lacking = rule.limit.per.iter().find(|part| !self.has(part));
+        lacking.map_or(Ok(()), |part| Err(missing(part, rule)))
+    }
+
     fn check_fields(&self, rule: &Rule) -> Result<(), CallError> {
         let limit = &rule.limit;
         let has_networks = !(limit.only.from.is_empty() && limit.except.from.is_empty());
-        let mut needed = limit
-            .per
-            .iter()
-            .chain(has_networks.then_some(&Per::Address));
-        if let Some(part) = needed.find(|part| !self.has(part)) {
-            return Err(CallError::Missing {
-                field: part.to_string(),
-                limit: rule.name.clone(),
-            });
+        self.check_key(rule)?;
+        if has_networks && self.address.is_none() {
+            return Err(missing(&Per::Address, rule));
         }
         if self.hold.is_none() && matches!(limit.allowance, Allowance::Concurrent { .. }) {
             return Err(CallError::NeedsHold(rule.name.clone()));
@@ -204,6 +289,14 @@ impl<'a> Call<'a> {
             }
         }
         key
+    }
+}
+
+#[cold]
+fn missing(part: &Per, rule: &Rule) -> CallError {
+    CallError::Missing {
+        field: part.to_string(),
+        limit: rule.name.clone(),
     }
 }
 

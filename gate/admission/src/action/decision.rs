@@ -4,9 +4,12 @@ use std::{sync::Arc, time::Duration};
 
 use http::{HeaderName, HeaderValue};
 use serde::{Serialize, Serializer, ser::SerializeStruct as _};
+use serde_json::json;
 use weir_counting::{Outcome, PerLimit};
 use weir_model::requests::Allowance;
+use weir_proto::gate::v1::CallLimit;
 
+use super::fields::{Field, WITH_LIMITS, switch};
 use crate::{
     limit::Rule,
     reason::Reason,
@@ -23,13 +26,23 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 pub struct CallDecision {
     /// The reason for a refusal.
     pub(super) reason: Option<Reason>,
-    wait: Duration,
+    pub(super) wait: Duration,
     /// The name and the remainder of the limit that matters most.
     pub(super) limit: Option<(Arc<str>, u64)>,
     pub(super) ticket: Option<Ticket>,
-    findings: PerLimit<Finding>,
+    pub(super) findings: PerLimit<Finding>,
     /// True if the counters include the call.
-    is_counted: bool,
+    pub(super) is_counted: bool,
+    pub(super) extras: Option<Box<Extras>>,
+}
+
+/// The parts that few replies have.
+#[derive(Default)]
+pub(super) struct Extras {
+    /// Present for a call with `with_limits`.
+    pub(super) limits: Option<Vec<CallLimit>>,
+    /// The headers of a stored reply, which has no findings.
+    pub(super) headers: Vec<(HeaderName, HeaderValue)>,
 }
 
 /// The outcome of a call at one enforced limit.
@@ -69,12 +82,19 @@ impl CallDecision {
             ticket: None,
             findings,
             is_counted,
+            extras: None,
         }
     }
 
     /// Returns the refusal of a gate without a requests file.
-    pub fn no_policy() -> Self {
-        Self::refusal(Reason::NoPolicy, None, RETRY_PAUSE)
+    pub fn no_policy(fields: &[Field<'_>]) -> Self {
+        let mut decision = Self::refusal(Reason::NoPolicy, None, RETRY_PAUSE);
+        if fields.iter().any(|[name, value]| {
+            name.eq_ignore_ascii_case(WITH_LIMITS.as_bytes()) && switch(value) == Some(true)
+        }) {
+            decision.extras.get_or_insert_default().limits = Some(Vec::new());
+        }
+        decision
     }
 
     pub(super) fn too_many_tickets() -> Self {
@@ -113,11 +133,7 @@ impl CallDecision {
 
     /// Returns the time for which an allowed caller sleeps, or after which a refused call would fit, rounded up.
     pub fn wait_ms(&self) -> i64 {
-        let wait_ms = self
-            .wait
-            .saturating_add(Duration::from_nanos(999_999))
-            .as_millis();
-        wait_ms.try_into().unwrap_or(i64::MAX)
+        whole_millis(self.wait)
     }
 
     /// Returns the limit that refuses for longest, or else the one with the smallest remainder.
@@ -138,12 +154,24 @@ impl CallDecision {
             .unwrap_or_default()
     }
 
+    /// Returns the state of each limit, if the call has asked for that.
+    pub fn limits(&self) -> Option<&[CallLimit]> {
+        self.extras.as_ref()?.limits.as_deref()
+    }
+
     /// Returns `RateLimit` and `RateLimit-Policy`.
     pub fn headers(&self) -> impl Iterator<Item = (HeaderName, HeaderValue)> {
         standard_headers(
             self.findings
                 .iter()
                 .map(|finding| finding.standing(self.is_counted)),
+        )
+        .chain(
+            self.extras
+                .as_ref()
+                .map_or(&[][..], |extras| &extras.headers)
+                .iter()
+                .cloned(),
         )
     }
 }
@@ -157,6 +185,10 @@ impl Serialize for CallDecision {
         object.serialize_field("limit", self.limit())?;
         object.serialize_field("reason", self.reason())?;
         object.serialize_field("ticket", &self.ticket())?;
+        if let Some(limits) = self.limits() {
+            let limits = limits.iter().map(|limit| json!({ "name": limit.name, "size": limit.size, "remaining": limit.remaining, "reset_ms": limit.reset_ms }));
+            object.serialize_field("limits", &Vec::from_iter(limits))?;
+        }
         object.end()
     }
 }
@@ -176,8 +208,16 @@ impl Finding {
         self.rule.delay(self.allowance, &self.outcome)
     }
 
-    fn standing(&self, is_counted: bool) -> Standing<'_> {
+    pub(super) fn standing(&self, is_counted: bool) -> Standing<'_> {
         self.rule
             .standing(self.allowance, &self.outcome, is_counted)
     }
+}
+
+/// Returns a time in milliseconds, rounded up.
+pub(super) fn whole_millis(time: Duration) -> i64 {
+    let millis = time
+        .saturating_add(Duration::from_nanos(999_999))
+        .as_millis();
+    millis.try_into().unwrap_or(i64::MAX)
 }

@@ -4,13 +4,15 @@ use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use weir_language::closest;
 
+use crate::repetitions::{KeyReused, MAX_KEY_BYTES};
+
 /// Maximum length of a caller's text in a message. The rest is left out.
 const MAX_QUOTED_BYTES: usize = 64;
 /// Maximum number of names before and after an unknown action that are compared with it, since other calls wait
 /// meanwhile.
 const MAX_NEIGHBOURS: usize = 8;
 
-/// A mistake in a call, which has counted nothing. Its message is one line.
+/// A mistake in a call, which has counted nothing, or a failure that no refusal can express. Its message is one line.
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "each message describes its variant")]
 pub enum CallError {
@@ -32,9 +34,36 @@ pub enum CallError {
         "the limit {0:?} is `concurrent`, so the call needs the field \"hold\" with a time such as 30s"
     )]
     NeedsHold(Arc<str>),
+    #[error("the field \"idempotency_key\" has {0} bytes; expected at most {MAX_KEY_BYTES}")]
+    LongKey(usize),
+    #[error(transparent)]
+    KeyReused(#[from] KeyReused),
+    #[error(
+        "no limit of the action {0:?} can be reset; add `reset = true` to a limit in the requests file"
+    )]
+    NotResettable(String),
+    #[error("the gate has no requests file yet; try again")]
+    NoPolicy,
+    #[error("the owner of a counter did not confirm the reset; try again")]
+    Unconfirmed,
+    #[error("{message}")]
+    Other { message: String, is_temporary: bool },
 }
 
 impl CallError {
+    /// Returns true if the same call may succeed later.
+    pub const fn is_temporary(&self) -> bool {
+        matches!(
+            self,
+            Self::NoPolicy
+                | Self::Unconfirmed
+                | Self::Other {
+                    is_temporary: true,
+                    ..
+                }
+        )
+    }
+
     pub(super) fn unknown_action<T>(name: &[u8], actions: &BTreeMap<String, T>) -> Self {
         let name = Quoted::new(name);
         let before = actions

@@ -5,6 +5,29 @@ use super::error::{CallError, Quoted};
 /// The name and the value of a field.
 pub type Field<'a> = [&'a [u8]; 2];
 
+pub(super) const HOLD: &str = "hold";
+pub(super) const IDEMPOTENCY_KEY: &str = "idempotency_key";
+/// The only field whose value is true or false.
+pub const WITH_LIMITS: &str = "with_limits";
+
+/// Returns false if a call with these fields can have neither a ticket nor a stored reply.
+#[inline]
+pub fn may_leave_state(fields: &[Field<'_>]) -> bool {
+    fields.iter().any(|[name, _]| {
+        name.eq_ignore_ascii_case(HOLD.as_bytes())
+            || name.eq_ignore_ascii_case(IDEMPOTENCY_KEY.as_bytes())
+    })
+}
+
+/// Parses a switch as the clients of several languages write it.
+pub(super) fn switch(text: &[u8]) -> Option<bool> {
+    match text {
+        b"1" | b"true" | b"True" => Some(true),
+        b"0" | b"false" | b"False" | b"" => Some(false),
+        _ => None,
+    }
+}
+
 /// The value of a field, which may be absent.
 #[derive(Clone, Copy)]
 pub(super) struct Value<'a> {

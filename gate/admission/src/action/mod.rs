@@ -7,13 +7,16 @@ mod call;
 mod decision;
 mod error;
 mod fields;
+mod limit_states;
 mod preview;
+mod reset;
 mod rules;
 mod settlement;
+mod stored;
 
 pub use self::{
     decision::CallDecision,
     error::{CallError, Quoted},
-    fields::Field,
+    fields::{Field, WITH_LIMITS, may_leave_state},
     preview::CallPreview,
 };

@@ -38,11 +38,12 @@ impl Rules {
         call.hold.get_or_insert_default();
         let read = try_join_all(action.limits.iter().map(|rule| read(rule, &call))).await?;
         let (limits, findings): (_, Vec<_>) = read.into_iter().unzip();
-        let decision = match lacks_ticket {
+        let mut decision = match lacks_ticket {
             _ if call.terms.is_suspended() => CallDecision::suspended(),
             true => CallDecision::too_many_tickets(),
             false => CallDecision::new(findings.into_iter().flatten().collect(), false),
         };
+        decision.add_limits(&call).await;
         Ok(CallPreview { decision, limits })
     }
 }

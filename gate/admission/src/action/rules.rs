@@ -16,10 +16,12 @@ use crate::{
     action_rules::ActionRules,
     item::{DISPLACED_RETRY_AFTER, Item},
     overrides::CustomerOverrides,
+    repetitions::Claim,
     rules::Rules,
     shared::Admission,
     step::Step,
     tail::Refused,
+    tickets::HeldCall,
     usage::Account,
 };
 
@@ -31,10 +33,16 @@ impl Rules {
         fields: &[Field<'_>],
     ) -> Result<CallDecision, CallError> {
         let action = self.action(action)?;
-        let result = action.take(self, fields).await;
-        action
-            .counters
-            .count(result.as_ref().ok().map(CallDecision::is_allowed));
+        let mut overrides = CustomerOverrides::default();
+        let mut call = Call::parse(self.admission.counting(), &action.declared, fields)
+            .inspect_err(|_| action.counters.count(None))?;
+        self.override_call(&mut call, &mut overrides);
+        if call.idempotency_key.is_some() || call.with_limits {
+            // Boxed, so that the common future stays small.
+            return Box::pin(action.take_with_extras(&self.admission, &call)).await;
+        }
+        let result = action.decide(&self.admission, &call).await;
+        action.observe(&self.admission, &call, result.as_ref().ok());
         result
     }
 
@@ -47,7 +55,7 @@ impl Rules {
         if let Some(customer) = call.customer {
             *overrides = self.admission.overrides().of(customer.as_bytes());
             call.terms = overrides.terms();
-            call.plan = self.overriding_plan(call.terms).or(call.plan);
+            call.plan = self.overriding_plan(call.terms).unwrap_or(call.plan);
         }
     }
 
@@ -60,12 +68,44 @@ impl Rules {
 }
 
 impl ActionRules {
-    async fn take(&self, rules: &Rules, fields: &[Field<'_>]) -> Result<CallDecision, CallError> {
-        let admission = &rules.admission;
-        let mut overrides = CustomerOverrides::default();
-        let mut call = Call::parse(admission.counting(), &self.declared, fields)?;
-        rules.override_call(&mut call, &mut overrides);
-        let decision = self.decide(admission, &call).await?;
+    /// Decides a call that may be a repetition, or may ask for the state of its limits.
+    async fn take_with_extras(
+        &self,
+        admission: &Admission,
+        call: &Call<'_>,
+    ) -> Result<CallDecision, CallError> {
+        let claim = call
+            .claim("take", admission.repetitions())
+            .await
+            .inspect_err(|_| self.counters.count(None))?;
+        if let Some(Claim::Repeated(reply)) = claim {
+            return Ok(reply.into());
+        }
+        let result = self.decide(admission, call).await;
+        self.observe(admission, call, result.as_ref().ok());
+        let mut decision = result?;
+        let first = match claim {
+            Some(Claim::First(first)) if decision.is_allowed() => Some(first),
+            _ => None,
+        };
+        if let Some(first) = first.as_ref().filter(|_| call.with_limits) {
+            // The call is billed, and its client may leave while a counter is read.
+            decision.extras.get_or_insert_default().limits = Some(Vec::new());
+            first.store(&(&decision).into());
+        }
+        decision.add_limits(call).await;
+        if let Some(first) = first {
+            first.store(&(&decision).into());
+        }
+        Ok(decision)
+    }
+
+    /// Passes a decision, or an error, to the metrics and to the readers of refusals.
+    #[inline]
+    fn observe(&self, admission: &Admission, call: &Call<'_>, decision: Option<&CallDecision>) {
+        self.counters.count(decision.map(CallDecision::is_allowed));
+        let Some(decision) = decision else { return };
+        self.count_unread(call.cost, call.tokens);
         if let Some(reason) = decision.reason.filter(|_| admission.tail().has_readers()) {
             admission.tail().offer(&Refused {
                 status: None,
@@ -78,7 +118,6 @@ impl ActionRules {
                 target: None,
             });
         }
-        Ok(decision)
     }
 
     async fn decide(
@@ -121,12 +160,16 @@ impl ActionRules {
             let usage = admission
                 .usage()
                 .zip(self.account(call))
-                .map(|(usage, account)| usage.defer(account, call.usage(&self.limits)));
+                .map(|(usage, account)| Box::new(usage.defer(account, call.usage(&self.limits))));
             decision.ticket = Some(admission.tickets().issue(
                 blank,
-                token_limits(&step.items, &step.counted),
-                step.counted,
-                usage,
+                HeldCall {
+                    token_limits: token_limits(&step.items, &step.counted),
+                    counted: step.counted,
+                    usage,
+                    action: self.counters.clone(),
+                    reads_tokens: self.reads_tokens,
+                },
             ));
         } else {
             self.record(admission, call, is_admitted);

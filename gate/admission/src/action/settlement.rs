@@ -41,6 +41,6 @@ pub(super) fn token_limits(items: &[Item], counted: &Reservation) -> TokenLimits
         .filter(|(_, (item, outcome))| {
             item.rule.limit.cost.is_some() && outcome.verdict == Verdict::Within
         })
-        .map(|(index, (item, _))| (index, item.rule.counters.clone()))
+        .map(|(index, (item, _))| (index, item.rule.name.clone(), item.rule.counters.clone()))
         .collect()
 }

@@ -2,10 +2,13 @@
 //!
 //! Each thread adds its requests to a tally of its own. At the end of each interval the collector takes the tallies
 //! and turns them into lines, and the writer appends those to the file. So a request is in exactly one line, and a
-//! slow disk delays neither requests nor the collector.
+//! slow disk delays neither requests nor the collector. Only the first line of a process is awaited, briefly.
 
 mod account;
+mod backlog;
 mod collector;
+mod deferred;
+mod first_lines;
 mod tally;
 mod writer;
 
@@ -14,10 +17,10 @@ use std::{
     path::Path,
     sync::{Arc, atomic::Ordering::Relaxed, mpsc},
     thread,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
-use tokio::time::timeout;
+use tokio::{task::spawn_blocking, time::timeout};
 use tracing::error;
 use weir_model::{
     exposition::{Exposition, Kind},
@@ -26,13 +29,18 @@ use weir_model::{
 use weir_system::log_file::LogFile;
 
 pub use account::Account;
+pub(crate) use deferred::Deferred;
 
+use backlog::Backlog;
 use collector::{Collector, Signal};
-use tally::Tallies;
-use writer::{Backlog, Writer};
+use first_lines::FirstLines;
+use tally::{NewAccount, Tallies, present_interval};
+use writer::Writer;
 
-/// The time that a stopping gate gives the disk for its last lines. Then they are lost.
+/// The time that a stopping gate gives the disk for its last lines. Then it prints them to its log.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time that it gives the log for them. Then the rest is lost.
+const PRINT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A gate's usage records. Clones share them.
 #[derive(Clone)]
@@ -40,15 +48,7 @@ pub struct Usage {
     tallies: Arc<Tallies>,
     collector: mpsc::Sender<Signal>,
     backlog: Arc<Backlog>,
-}
-
-/// The usage of a call with a ticket, which is recorded when this is dropped.
-pub(crate) struct Deferred {
-    usage: Usage,
-    account: Vec<u8>,
-    /// `None` once the call is cancelled.
-    sums: Option<Sums>,
-    is_settled: bool,
+    first_lines: Arc<FirstLines>,
 }
 
 impl Usage {
@@ -60,6 +60,7 @@ impl Usage {
             tallies: Arc::new(Tallies::new(threads)),
             collector: sender,
             backlog: writer.backlog.clone(),
+            first_lines: Arc::new(FirstLines::new()),
         };
         let collector = Collector::new(usage.tallies.clone(), writer)?;
         thread::Builder::new()
@@ -73,26 +74,36 @@ impl Usage {
         self.add_encoded(|key| account.encode(key), sums);
     }
 
-    /// Returns the usage of a call that ends later.
-    pub(crate) fn defer(&self, account: Account<'_>, sums: Sums) -> Deferred {
-        let mut encoded = Vec::new();
-        account.encode(&mut encoded);
-        Deferred {
-            usage: self.clone(),
-            account: encoded,
-            sums: Some(sums),
-            is_settled: false,
-        }
-    }
-
     fn add_encoded(&self, encode: impl FnOnce(&mut Vec<u8>), sums: Sums) {
-        if self.tallies.add(encode, sums) {
-            // The collector ends only after the last request.
-            let _ = self.collector.send(Signal::Full);
+        if let Some(new) = self.tallies.add(encode, sums) {
+            self.flush_if_due(&new);
         }
     }
 
-    /// Writes all sums, and waits for the disk. Call it after the last request.
+    #[cold]
+    fn flush_if_due(&self, new: &NewAccount) {
+        if self.first_lines.records.advance(new.interval) || new.fills_tally {
+            // The collector ends only after the last request.
+            let _ = self.collector.send(Signal::Flush);
+        }
+        self.first_lines.wait(&self.backlog);
+    }
+
+    /// Notes an open call of an encoded account, so that the file shows a kill before the call is recorded.
+    fn announce(&self, account: &[u8]) {
+        if self.first_lines.tickets.advance(present_interval().0) {
+            let _ = self.collector.send(Signal::Announce(account.into()));
+        }
+        self.first_lines.wait(&self.backlog);
+    }
+
+    /// Returns the file and the cause, while records cannot be written.
+    #[must_use]
+    pub fn problem(&self) -> Option<String> {
+        self.backlog.problem(Instant::now())
+    }
+
+    /// Writes all sums and the mark `closed`, and waits for the disk. Call it after the last request.
     pub async fn close(&self) {
         let _ = self.collector.send(Signal::Close);
         if timeout(CLOSE_TIMEOUT, self.backlog.has_ended.notified())
@@ -100,7 +111,16 @@ impl Usage {
             .is_err()
         {
             let bytes = self.backlog.bytes.load(Relaxed);
-            error!(bytes, "cannot write the last usage records; they are lost");
+            let requests = self.backlog.requests();
+            error!(
+                bytes,
+                requests,
+                "cannot write the last usage records; they are lost unless you copy them from this log"
+            );
+            // The log's queue is too short for them, and `weir usage` needs them without a prefix.
+            let backlog = self.backlog.clone();
+            let printing = spawn_blocking(move || backlog.print(io::stderr()));
+            let _ = timeout(PRINT_TIMEOUT, printing).await;
         }
     }
 
@@ -121,32 +141,5 @@ impl Usage {
             "Usage records that wait for the disk.",
             backlog.map_or(0, |backlog| backlog.bytes.load(Relaxed)),
         );
-    }
-}
-
-impl Deferred {
-    /// Confirms the tokens of the call, or replaces them.
-    pub(crate) const fn settle(&mut self, tokens: Option<u64>) {
-        self.is_settled = true;
-        if let (Some(sums), Some(tokens)) = (&mut self.sums, tokens) {
-            sums.tokens = tokens;
-            sums.estimated_tokens = 0;
-        }
-    }
-
-    /// Leaves the call out of the records.
-    pub(crate) const fn cancel(&mut self) {
-        self.sums = None;
-    }
-}
-
-impl Drop for Deferred {
-    fn drop(&mut self) {
-        let Some(mut sums) = self.sums else { return };
-        if !self.is_settled {
-            sums.estimated_tokens = sums.tokens;
-        }
-        self.usage
-            .add_encoded(|key| key.extend_from_slice(&self.account), sums);
     }
 }

@@ -1,5 +1,7 @@
 //! The path of a charge: to this server's counters, or to their owner.
 
+use core::time::Duration;
+
 use weir_bucket::mix;
 use weir_model::partition::GateId;
 
@@ -9,11 +11,12 @@ use crate::{
     crowding::Room,
     deciding,
     fleet::{EngineState, Fleet},
-    limit::{Charge, Outcome, Receipt, Verdict},
+    limit::{Charge, Clearing, Outcome, Receipt, Verdict},
     links::{MAX_HOPS, Output, Ticket},
     message::{Answer, Ask, Block, Message},
     peer::{Origin, Pending},
     recent::Plan,
+    resets,
     rules::Mutation,
     slots::Slot,
     time::Time,
@@ -62,7 +65,8 @@ impl Engine {
                 .plan(charge, self.ownership.servers(&self.links), now)
             {
                 Plan::Decided(outcome) => return Decision::Now(with_receipt(outcome)),
-                Plan::Advance(outcome) => {
+                Plan::Advance(mut outcome) => {
+                    outcome.receipt.generation = resets::generation_at(now);
                     (pending.ask.is_admitted, pending.origin) = (true, Origin::Advance);
                     advance = Some(with_receipt(outcome));
                 }
@@ -110,6 +114,14 @@ impl Engine {
             let (key, number) = (charge.scoped().key, receipt.position);
             self.held_slots.all.insert(Slot { key, number });
         }
+    }
+
+    /// Ends the renewals of a slot that another server holds from now on. It uses no partition.
+    pub fn stop_holding(&mut self, charge: Charge, receipt: Receipt) {
+        self.held_slots.all.remove(&Slot {
+            key: charge.scoped().key,
+            number: receipt.position,
+        });
     }
 
     /// Gives hits of an admitted charge back, or releases its slot. Call it at most once for each hit.
@@ -189,7 +201,7 @@ impl Engine {
         let outcome = if charge.limit.is_slots() {
             let position = ask.slot;
             Some(Outcome {
-                receipt: Receipt { epoch, position },
+                receipt: Receipt::new(epoch, position),
                 ..self.counts.slots.grant(charge, ask.slot, now.monotonic)
             })
         } else if !charge.is_strict {
@@ -211,6 +223,9 @@ impl Engine {
 
     fn decide_elastic(&mut self, ask: Ask, epoch: u64, now: Time) -> Answer {
         let charge = &ask.charge;
+        if charge.clearing == Some(Clearing::AllPeriods) {
+            return self.refill_all_periods(*charge, now);
+        }
         self.counts.shadows.note(charge);
         let table = if charge.is_shadow {
             &mut self.counts.elastic
@@ -223,7 +238,19 @@ impl Engine {
         if answer.outcome.verdict != Verdict::TooManyKeys {
             self.note_change(charge.key, now);
         }
+        if charge.clearing.is_some() && answer.outcome.receipt.generation != 0 {
+            self.note_change(charge.key.stamp(), now);
+        }
         answer
+    }
+
+    fn refill_all_periods(&mut self, charge: Charge, now: Time) -> Answer {
+        let refilled = resets::refill_all_periods(&mut self.counts.elastic, charge.key, now);
+        refilled.iter().for_each(|&key| self.note_change(key, now));
+        Answer {
+            outcome: Outcome::at(charge, refilled.len() as u64, Duration::ZERO),
+            block: None,
+        }
     }
 
     fn ask_owner(&mut self, id: u64, pending: Pending, now: Time) -> bool {

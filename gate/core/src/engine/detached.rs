@@ -66,12 +66,19 @@ impl Detached {
     /// Returns false for a charge that only the engine can decide.
     #[must_use]
     pub const fn may_decide(charge: &Charge) -> bool {
-        !(charge.is_strict || charge.is_shadow || charge.limit.is_slots())
+        !(charge.is_strict
+            || charge.is_shadow
+            || charge.limit.is_slots()
+            || charge.clearing.is_some())
     }
 
     /// Decides a charge of this partition. Returns `None`, and changes nothing, if [`Engine::charge`] has to.
     pub fn charge(&mut self, charge: Charge, now: Time) -> Option<Outcome> {
-        let outcome = self.decide(charge, now)?;
+        let excess = match charge.limit.counts_refusals() {
+            true => Excess::Counted,
+            false => Excess::Dropped,
+        };
+        let outcome = self.decide(charge, excess, now)?;
         self.charges += 1;
         Some(outcome)
     }
@@ -81,12 +88,14 @@ impl Detached {
         let tokens = i64::from(u32::try_from(charge.hits).unwrap_or(0));
         matches!(self.state, State::Owned { .. })
             && self
-                .decide(charge.with_hits(0), now)
-                .is_some_and(|present| present.receipt == receipt)
-            && self.decide(charge.with_hits(-tokens), now).is_some()
+                .decide(charge.with_hits(0), Excess::Counted, now)
+                .is_some_and(|present| receipt.is_valid_at(present.receipt))
+            && self
+                .decide(charge.with_hits(-tokens), Excess::Counted, now)
+                .is_some()
     }
 
-    fn decide(&mut self, charge: Charge, now: Time) -> Option<Outcome> {
+    fn decide(&mut self, charge: Charge, excess: Excess, now: Time) -> Option<Outcome> {
         debug_assert_eq!(charge.key.partition(), self.partition);
         // Rule 13, *one owner*: the lease holds.
         if now.monotonic >= self.ends_at || !Self::may_decide(&charge) {
@@ -96,20 +105,17 @@ impl Detached {
         let mut outcome = match &mut self.state {
             State::Owned { .. } if self.changed.len() >= MAX_CHANGES => return None,
             State::Owned { counters } => {
-                let excess = match charge.limit.counts_refusals() {
-                    true => Excess::Counted,
-                    false => Excess::Dropped,
-                };
                 // The key is noted first, so that the list and the counter arrive from another core at the same time.
                 let noted = self.changed.len();
                 if self.changed.last() != Some(&charge.key) {
                     self.changed.push(charge.key);
                 }
-                let outcome = counters.charge(charge, excess, MAX_NEW_KEYS, now);
-                if outcome.is_none() {
+                let Some(mut outcome) = counters.charge(charge, excess, MAX_NEW_KEYS, now) else {
                     self.changed.truncate(noted);
-                }
-                outcome?
+                    return None;
+                };
+                outcome.receipt.generation = counters.generation(charge.key);
+                outcome
             }
             State::Foreign { recent, tick } => recent.decide(charge, *tick, now.monotonic)?,
         };

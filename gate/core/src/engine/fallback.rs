@@ -158,7 +158,7 @@ impl Engine {
             let position = ask.slot;
             let outcome = Outcome::at(share, self.held_slots.count(charge.key), RENEWAL_PERIOD);
             return Outcome {
-                receipt: Receipt { epoch, position },
+                receipt: Receipt::new(epoch, position),
                 ..outcome
             };
         }

@@ -18,7 +18,6 @@ use crate::{
     message::{Message, RecordKind, Recovered},
     rules::Mutation,
     time::{MAX_CLOCK_SKEW, nanos},
-    window::Window,
 };
 
 /// The time between two attempts to send missing counters.
@@ -42,6 +41,7 @@ pub(super) fn bridge(row: &Row, ended_by: Duration, charge: Charge, cx: &mut Con
             full_at_ns: 0,
             tokens,
             burst,
+            has_only_use: false,
         };
         // Other gates may still hold requests that the lost owner has admitted on tokens of the future.
         let mut overdraft = charge.max_overdraft.max(charge.overdraft);
@@ -61,8 +61,8 @@ pub(super) fn bridge(row: &Row, ended_by: Duration, charge: Charge, cx: &mut Con
             .charge(charge.with_hits(0), Excess::Dropped, cx.now);
         return cx.counts.strict.raise(charge.key, least, cx.now);
     }
-    let start = |seconds| Window::bounds_s(seconds, cx.now.unix).0;
-    (charge.limit.window()).is_none_or(|seconds| start(seconds) > until.as_secs())
+    (charge.limit.window())
+        .is_none_or(|period| period.around(cx.now.unix.as_secs()).0 > until.as_secs())
 }
 
 /// Both ends of the return of missing counters.

@@ -24,6 +24,7 @@ use crate::{
     message::{Block, Record, RecordKind, Recovered, Replication},
     peer::Pending,
     rules::Mutation,
+    table::Table,
 };
 
 /// The time after which a backup that has asked for a partition declines it.
@@ -192,6 +193,13 @@ impl Role {
             &mut cx.counts.strict,
             self.strict_epoch(cx.links.me, charge),
         );
+        let running_end_s = |table: &Table| match table.get(charge.key) {
+            Some(Counter::Window(window)) if window.end_s > cx.now.unix.as_secs() => {
+                Some(window.end_s)
+            }
+            _ => None,
+        };
+        let former_end_s = running_end_s(table);
         let outcome = deciding::answer(
             table,
             pending.ask,
@@ -210,7 +218,13 @@ impl Role {
             1.. if is_counted => self
                 .strict
                 .raise(charge.key, charge.limit, &mut self.streams, cx),
-            ..=-1 => self.strict.pin(&[charge.key], &mut self.streams, cx),
+            ..=-1 => self
+                .strict
+                .pin(&[charge.key, charge.key.stamp()], &mut self.streams, cx),
+            // A read or a refusal has moved the window to another calendar.
+            _ if former_end_s.is_some() && former_end_s != running_end_s(table) => {
+                self.strict.pin(&[charge.key], &mut self.streams, cx)
+            }
             _ => return Some(outcome),
         };
         if barrier.is_passed(&self.streams, cx) {

@@ -111,12 +111,13 @@ fn a_read_changes_no_rate_and_a_refusal_only_raises_it() {
 }
 
 #[test]
-fn a_smaller_burst_alone_keeps_the_tokens_that_are_left() {
+fn a_smaller_burst_keeps_the_used_amount() {
     let (large, small) = (bucket(10, 100), bucket(10, 3));
     check(&[
-        (0, large, 50, Within, 0, 50, 5_000),
-        (0, small, 3, Within, 0, 3, 300),
-        (0, small, 1, Over, 3, 4, 100),
+        (0, large, 2, Within, 0, 2, 200),
+        (0, small, 1, Within, 2, 3, 300),
+        (0, large, 50, Within, 3, 53, 5_300),
+        (0, small, 1, Over, 53, 54, 5_100),
         (0, large, 1, Within, 53, 54, 5_400),
     ]);
 }
@@ -131,6 +132,7 @@ fn a_bucket_that_an_earlier_release_has_cut_locks_nobody_out() {
         full_at_ns: 994_000_000_000,
         tokens,
         burst: 1_000,
+        has_only_use: false,
     });
     let charge = hit(0, bucket(1, 10));
     let mut earlier = single(1);

@@ -7,7 +7,11 @@ use weir_gate_core::{Charge, Limit, Verdict};
 use super::{DAY_S, at_ms, bucket, decide, hit, single};
 
 const fn quota(quota: u32, seconds: NonZeroU64) -> Limit {
-    Limit::Quota { seconds, quota }
+    Limit::Quota {
+        seconds,
+        quota,
+        boundaries: None,
+    }
 }
 
 #[test]

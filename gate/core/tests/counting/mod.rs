@@ -1,9 +1,11 @@
 //! Tests of the engine: one server, and properties. The simulator has those of several servers.
 
 mod alone;
+mod calendars;
 mod detached;
 mod gateway;
 mod properties;
+mod resets;
 mod strict;
 
 use std::{

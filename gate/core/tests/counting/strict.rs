@@ -116,7 +116,11 @@ fn strict(limit: Limit, hits: i64) -> Charge {
 
 fn quota(quota: u32) -> Limit {
     let seconds = NonZeroU64::new(10).expect("it is not zero");
-    Limit::Quota { seconds, quota }
+    Limit::Quota {
+        seconds,
+        quota,
+        boundaries: None,
+    }
 }
 
 #[test]
@@ -220,4 +224,20 @@ proptest! {
             }
         }
     }
+}
+
+#[test]
+fn a_month_that_ends_earlier_gets_new_marks() {
+    let month = |hours| super::calendars::quota(Limit::CALENDAR_MONTH, hours);
+    let own = month(Some([-400, 300, 1_000]));
+    let now = at_ms(0);
+    let mut owner = Owner::start(None, now);
+    owner.decide(strict(month(None), 1), now);
+    owner.decide(strict(own, 500), now);
+    assert!(
+        Owner::start(owner.file, now)
+            .decide(strict(own, 0), now)
+            .before
+            >= 501
+    );
 }

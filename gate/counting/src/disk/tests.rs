@@ -1,13 +1,18 @@
 //! Tests of the file of counters.
 
-use std::{fs, num::NonZeroU32, time::Duration};
+use std::{
+    fs,
+    num::NonZeroU32,
+    time::{Duration, SystemTime},
+};
 
 use weir_gate_core::{Bucket, Counter, Key, Partition, Record, RecordKind, Window};
 use weir_model::partition::StoreId;
 
 use super::{
     format::{self, HEADER},
-    store::Store,
+    store::{Store, label_of},
+    unlabelled::Unlabelled,
 };
 
 const NOW: Duration = Duration::from_secs(1_000);
@@ -45,6 +50,7 @@ fn the_latest_record_of_a_key_holds_until_it_expires() {
     let bucket = |seconds: u64| Record {
         counter: Counter::Bucket(Bucket {
             full_at_ns: seconds * 1_000_000_000,
+            has_only_use: false,
             tokens: NonZeroU32::MIN,
             burst: 1,
         }),
@@ -187,4 +193,90 @@ fn a_compacted_file_has_its_marks_and_the_present_elastic_counters() {
     drop(store);
     let all = vec![mark(1, 3), elastic(7, 2), elastic(9, 4), mark(u64::MAX, 1)];
     assert_eq!(reopened(&directory, NOW), (1, all));
+}
+
+/// Gates of these releases wrote the files after three requests under a monthly quota, on 2 January 2027.
+#[test]
+fn files_of_older_releases_have_no_label_and_keep_their_windows() {
+    for bytes in [
+        &include_bytes!("fixtures/c91416d3.counters")[..],
+        include_bytes!("fixtures/0.4.0.counters"),
+    ] {
+        assert_eq!(format::label(bytes).unwrap(), None);
+        let content = format::read(bytes, Duration::from_secs(1_800_000_000));
+        assert_eq!((content.damage, content.table), (None, None));
+        let [
+            Record {
+                counter: Counter::Window(window),
+                ..
+            },
+        ] = content.records[..]
+        else {
+            panic!("{:?}", content.records);
+        };
+        assert_eq!((window.count, window.end_s), (3, 1_801_440_000));
+    }
+}
+
+#[test]
+fn a_gate_of_a_fleet_leaves_a_labelled_file_alone() {
+    let directory = tempfile::tempdir().unwrap();
+    Store::new(directory.path(), StoreId(1), Some(7))
+        .append(&[mark(1, 1)], NOW)
+        .unwrap();
+    assert_eq!(reopened(&directory, NOW), (2, vec![]));
+    assert_eq!(label_of(&directory.path().join(FILE)).unwrap(), Some(7));
+}
+
+#[test]
+fn a_changed_file_has_its_label_or_no_records() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    format::write_file(
+        file.as_file(),
+        [vec![mark(1, 1)]].into_iter(),
+        Some(7),
+        None,
+        NOW,
+    )
+    .unwrap();
+    let whole = fs::read(file.path()).unwrap();
+    for seed in 0..2_000 {
+        let mut rng = fastrand::Rng::with_seed(seed);
+        let mut bytes = whole.clone();
+        bytes[rng.usize(..whole.len())] = rng.u8(..);
+        bytes.truncate(rng.usize(..2 * whole.len()));
+        match format::label(&bytes[..]).unwrap() {
+            Some(label) => assert_eq!(label, 7, "seed {seed}"),
+            None => assert_eq!(format::read(&bytes, NOW).records, [], "seed {seed}"),
+        }
+    }
+}
+
+#[test]
+fn each_service_reads_an_unlabelled_file_once_until_it_is_deleted() {
+    let (directory, _) = written(&[&[mark(1, 1)]]);
+    let service = |label| Unlabelled::new(directory.path(), label);
+    let are_read = || [7, 8].map(|label| service(label).is_read(StoreId(1)));
+    let entries = || {
+        fs::read_dir(directory.path())
+            .unwrap()
+            .map(|entry| entry.unwrap().path())
+    };
+    let mut first = service(7);
+    first.add(StoreId(1));
+    assert_eq!(
+        are_read(),
+        [false, false],
+        "a crash before the first write loses nothing"
+    );
+    first.confirm();
+    assert_eq!((are_read(), entries().count()), ([true, false], 2));
+    for path in entries() {
+        fs::File::open(path)
+            .unwrap()
+            .set_modified(SystemTime::UNIX_EPOCH)
+            .unwrap();
+    }
+    service(7).confirm();
+    assert_eq!(entries().count(), 0);
 }

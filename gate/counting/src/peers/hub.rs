@@ -168,6 +168,11 @@ impl Hub {
         self.lock().engine.hold(charge, receipt);
     }
 
+    /// Ends the renewals of a slot, and leaves it taken.
+    pub(crate) fn stop_holding(&self, charge: Charge, receipt: Receipt) {
+        self.lock().engine.stop_holding(charge, receipt);
+    }
+
     /// Counts hits of a request that was admitted before. Only a strict limit has an outcome.
     pub(crate) fn charge_afterwards(&self, charge: Charge) -> Option<Waiting> {
         self.change_for(&charge, |state, now| {

@@ -11,4 +11,4 @@ pub(crate) mod named;
 mod partitions;
 mod round_trip;
 mod tunnel;
-mod wire;
+pub(crate) mod wire;

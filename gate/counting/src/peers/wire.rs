@@ -6,8 +6,8 @@ use std::{
 };
 
 use weir_gate_core::{
-    Answer, Ask, Backup, Block, Charge, GateId, Key, Limit, Message, Outcome, Partition, Phase,
-    Receipt, Recovered, Replication, Row, Slot, Verdict,
+    Answer, Ask, Backup, Block, Boundaries, Charge, Clearing, GateId, Key, Limit, Message, Outcome,
+    Partition, Phase, Receipt, Recovered, Replication, Row, Slot, Verdict,
 };
 use weir_model::partition::StoreId;
 use weir_proto::{
@@ -259,10 +259,10 @@ fn decode_row(row: v1::Row) -> Result<(Partition, Row), WireError> {
     ))
 }
 
-fn encode_charge(charge: Charge) -> v1::Charge {
+pub(crate) fn encode_charge(charge: Charge) -> v1::Charge {
     let (kind, seconds, capacity, tokens) = match charge.limit {
         Limit::Window { seconds, quota } => (v1::Kind::ByTokens, seconds.get(), quota, 0),
-        Limit::Quota { seconds, quota } => (v1::Kind::Quota, seconds.get(), quota, 0),
+        Limit::Quota { seconds, quota, .. } => (v1::Kind::Quota, seconds.get(), quota, 0),
         Limit::Bucket {
             seconds,
             tokens,
@@ -285,10 +285,23 @@ fn encode_charge(charge: Charge) -> v1::Charge {
         max_overdraft: charge.max_overdraft,
         headroom: charge.headroom,
         is_within_minimum: charge.is_within_minimum,
+        boundaries_s: match charge.limit {
+            Limit::Quota {
+                boundaries: Some(boundaries),
+                ..
+            } => boundaries.seconds().into(),
+            _ => Vec::new(),
+        },
+        clearing: match charge.clearing {
+            None => v1::Clearing::None,
+            Some(Clearing::Reset) => v1::Clearing::Reset,
+            Some(Clearing::AllPeriods) => v1::Clearing::AllPeriods,
+        }
+        .into(),
     }
 }
 
-fn decode_charge(charge: Option<v1::Charge>) -> Result<Charge, WireError> {
+pub(crate) fn decode_charge(charge: Option<v1::Charge>) -> Result<Charge, WireError> {
     let charge = required(charge, "charge")?;
     let seconds = required(NonZeroU64::new(charge.seconds), "Charge.seconds");
     let (quota, kind) = (charge.capacity, v1::Kind::try_from(charge.kind).ok());
@@ -302,6 +315,13 @@ fn decode_charge(charge: Option<v1::Charge>) -> Result<Charge, WireError> {
             (v1::Kind::Quota, _) => Limit::Quota {
                 seconds: seconds?,
                 quota,
+                boundaries: match &charge.boundaries_s[..] {
+                    [] => None,
+                    times => Some(required(
+                        times.try_into().ok().and_then(Boundaries::new),
+                        "Charge.boundaries_s",
+                    )?),
+                },
             },
             (v1::Kind::ByTokens, None) => Limit::Window {
                 seconds: seconds?,
@@ -320,10 +340,15 @@ fn decode_charge(charge: Option<v1::Charge>) -> Result<Charge, WireError> {
         max_overdraft: charge.max_overdraft,
         headroom: charge.headroom,
         is_within_minimum: charge.is_within_minimum,
+        clearing: match charge.clearing() {
+            v1::Clearing::None => None,
+            v1::Clearing::Reset => Some(Clearing::Reset),
+            v1::Clearing::AllPeriods => Some(Clearing::AllPeriods),
+        },
     })
 }
 
-fn encode_answer(Answer { outcome, block }: Answer) -> v1::Answer {
+pub(crate) fn encode_answer(Answer { outcome, block }: Answer) -> v1::Answer {
     let verdict = match outcome.verdict {
         Verdict::Within => v1::Verdict::Within,
         Verdict::Over | Verdict::OverCached => v1::Verdict::Over,
@@ -339,10 +364,11 @@ fn encode_answer(Answer { outcome, block }: Answer) -> v1::Answer {
         block: block.map(encode_block),
         epoch: outcome.receipt.epoch,
         position: outcome.receipt.position,
+        generation: outcome.receipt.generation,
     }
 }
 
-fn decode_answer(answer: v1::Answer) -> Option<Answer> {
+pub(crate) fn decode_answer(answer: v1::Answer) -> Option<Answer> {
     let outcome = Outcome {
         verdict: match answer.verdict() {
             v1::Verdict::Unspecified => return None,
@@ -357,6 +383,7 @@ fn decode_answer(answer: v1::Answer) -> Option<Answer> {
         receipt: Receipt {
             epoch: answer.epoch,
             position: answer.position,
+            generation: answer.generation,
         },
     };
     let block = answer.block.map(decode_block);
@@ -368,6 +395,7 @@ const fn encode_block(block: Block) -> v1::Block {
         tokens: block.tokens,
         epoch: block.receipt.epoch,
         window_end_s: block.receipt.position,
+        generation: block.receipt.generation,
     }
 }
 
@@ -377,6 +405,7 @@ const fn decode_block(block: v1::Block) -> Block {
         receipt: Receipt {
             epoch: block.epoch,
             position: block.window_end_s,
+            generation: block.generation,
         },
     }
 }

@@ -4,12 +4,12 @@ use std::{borrow::Cow, fmt};
 
 use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, MapAccess, Unexpected, Visitor};
 use serde_json::Value;
-use weir_admission::Field;
+use weir_admission::{Field, WITH_LIMITS};
 use weir_model::experiment::MAX_NAME_BYTES;
 
 use super::problem::Problem;
 
-/// Maximum number of keys, which is twice as many as a valid call can have. A body with more is refused.
+/// Maximum number of keys, which is more than a valid call can have. A body with more is refused.
 const MAX_KEYS: usize = 32;
 /// The lowest number that stands for several whole numbers in floating point: 2 to the power of 53.
 const FIRST_INEXACT: f64 = 9_007_199_254_740_992.0;
@@ -61,11 +61,16 @@ pub(super) fn parse<'a, T: Deserialize<'a>>(bytes: &'a [u8], example: &str) -> R
     })
 }
 
+/// Returns a value as the text that a field of a call would have.
+pub(super) fn text<'v>(key: &str, value: &'v Value) -> Result<Text<'v>, String> {
+    TextOf(key)
+        .deserialize(value)
+        .map_err(|error| error.to_string())
+}
+
 /// Returns the name of a user or an event, which is text or a whole number as in all calls; `None` for `null`.
 pub(super) fn name<'v>(key: &str, value: &'v Value) -> Result<Text<'v>, String> {
-    let text = TextOf(key)
-        .deserialize(value)
-        .map_err(|error| error.to_string())?;
+    let text = text(key, value)?;
     match text.as_deref().map(str::len) {
         None | Some(1..=MAX_NAME_BYTES) => Ok(text),
         Some(bytes) => Err(format!(
@@ -131,6 +136,13 @@ impl<'a> Visitor<'a> for TextOf<'_> {
 
     fn visit_unit<E>(self) -> Result<Text<'a>, E> {
         Ok(None)
+    }
+
+    fn visit_bool<E: de::Error>(self, value: bool) -> Result<Text<'a>, E> {
+        match self.0.eq_ignore_ascii_case(WITH_LIMITS) {
+            true => Ok(Some(if value { "1" } else { "0" }.into())),
+            false => Err(E::invalid_type(Unexpected::Bool(value), &self)),
+        }
     }
 
     fn visit_borrowed_str<E>(self, text: &'a str) -> Result<Text<'a>, E> {

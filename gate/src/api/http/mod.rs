@@ -5,12 +5,11 @@ mod connection;
 mod guards;
 mod ofrep;
 mod problem;
-mod track;
+pub(super) mod track;
 
 use bytes::Bytes;
 use http::{Request, StatusCode, header::ALLOW, request::Parts};
-use weir_admission::CallDecision;
-use weir_proxy::Gateway;
+use weir_admission::{CallDecision, may_leave_state};
 use weir_serving::{
     listen::{Closing, Stream},
     pages::{Response, response},
@@ -22,6 +21,7 @@ use super::Api;
 const JSON: &str = "application/json";
 const DESCRIPTION: &str = include_str!("openapi.json");
 const DESCRIPTION_PATH: &str = "/openapi.json";
+const RESET_PATH: &str = "/v1/reset";
 const CALLS: [(&str, Call); 4] = [
     ("/v1/take", Call::Take),
     ("/v1/peek", Call::Peek),
@@ -40,6 +40,7 @@ enum Call {
 /// The meaning of a path.
 enum Target<'p> {
     Decision(Call),
+    Reset,
     Track,
     /// The flag with this name, or all.
     Flags(Option<&'p str>),
@@ -50,6 +51,7 @@ impl<'p> Target<'p> {
         match path.strip_prefix(ofrep::PATH) {
             Some("") => Some(Self::Flags(None)),
             Some(rest) => Some(Self::Flags(Some(rest.strip_prefix('/')?))),
+            None if path == RESET_PATH => Some(Self::Reset),
             None if path == track::PATH => Some(Self::Track),
             None => CALLS
                 .into_iter()
@@ -81,10 +83,14 @@ async fn respond(api: &Api, head: &Parts, body: &[u8]) -> Result<Response, Probl
     guards::check(head, api.token.as_ref())?;
     let call = match target {
         Target::Decision(call) => call,
-        Target::Track => return track::respond(&api.outbox, body),
+        Target::Reset => return Box::pin(reset(api, body)).await,
+        Target::Track => {
+            api.track(body).await?;
+            return Ok(response(StatusCode::ACCEPTED, JSON, "{}\n"));
+        }
         Target::Flags(name) => return Ok(ofrep::respond(&api.gateway, name, &head.headers, body)),
     };
-    let decision = decide(&api.gateway, call, &Body::parse(body)?).await?;
+    let decision = decide(api, call, &Body::parse(body)?).await?;
     let mut json = serde_json::to_vec(&decision).unwrap_or_default();
     json.push(b'\n');
     let mut response = response(StatusCode::OK, JSON, json);
@@ -92,18 +98,30 @@ async fn respond(api: &Api, head: &Parts, body: &[u8]) -> Result<Response, Probl
     Ok(response)
 }
 
-async fn decide(gateway: &Gateway, call: Call, body: &Body<'_>) -> Result<CallDecision, Problem> {
+async fn decide(api: &Api, call: Call, body: &Body<'_>) -> Result<CallDecision, Problem> {
     let (subject, fields) = body.split(match call {
         Call::Take | Call::Peek => "action",
         Call::Settle | Call::Cancel => "ticket",
     })?;
     let decision = match call {
-        Call::Take => gateway.take(subject, &fields).await,
-        Call::Peek => gateway.peek(subject, &fields).await,
-        Call::Settle => gateway.admission().settle(subject, &fields),
-        Call::Cancel => gateway.admission().cancel(subject, &fields),
+        Call::Take if may_leave_state(&fields) => api.take(subject, &fields).await,
+        Call::Take => api.gateway.take(subject, &fields).await,
+        Call::Peek => Box::pin(api.gateway.peek(subject, &fields)).await,
+        Call::Settle => api.settle(subject, &fields).await,
+        Call::Cancel => api.cancel(subject, &fields).await,
     };
-    decision.map_err(|error| Problem::bad_request(error.to_string()))
+    decision.map_err(Problem::from)
+}
+
+async fn reset(api: &Api, body: &[u8]) -> Result<Response, Problem> {
+    let body = Body::parse(body)?;
+    let (action, fields) = body.split("action")?;
+    let limits = api.reset(action, &fields).await?;
+    Ok(response(
+        StatusCode::OK,
+        JSON,
+        format!("{{\"reset\":{limits}}}\n"),
+    ))
 }
 
 fn check_method(head: &Parts, allowed: &'static str) -> Result<(), Problem> {
@@ -117,7 +135,7 @@ fn check_method(head: &Parts, allowed: &'static str) -> Result<(), Problem> {
 fn not_found() -> Problem {
     let calls = CALLS.map(|(path, _)| path).join(", ");
     let detail = format!(
-        "unknown path; expected {calls}, {}, {flags}, {flags}/NAME or {DESCRIPTION_PATH}",
+        "unknown path; expected {calls}, {RESET_PATH}, {}, {flags}, {flags}/NAME or {DESCRIPTION_PATH}",
         track::PATH,
         flags = ofrep::PATH
     );

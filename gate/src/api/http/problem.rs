@@ -2,6 +2,7 @@
 
 use http::{HeaderName, HeaderValue, StatusCode};
 use serde_json::json;
+use weir_admission::CallError;
 use weir_serving::pages::{Response, response};
 
 /// The error of a request that has counted nothing.
@@ -44,5 +45,14 @@ impl Problem {
                 .insert(name, HeaderValue::from_static(value));
         }
         response
+    }
+}
+
+impl From<CallError> for Problem {
+    fn from(error: CallError) -> Self {
+        match error.is_temporary() {
+            true => Self::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
+            false => Self::bad_request(error.to_string()),
+        }
     }
 }

@@ -2,13 +2,16 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use http::StatusCode;
 use serde::Deserialize;
 use serde_json::Value;
-use weir_gate_experiments::Outbox;
-use weir_serving::pages::{Response, response};
+use weir_admission::{
+    CallError,
+    repetitions::{Claim, Digest, MAX_KEY_BYTES},
+};
+use weir_proto::gate::v1::CallReply;
 
-use super::{JSON, body, problem::Problem};
+use super::body;
+use crate::api::Api;
 
 pub(super) const PATH: &str = "/v1/track";
 
@@ -25,31 +28,59 @@ struct Call {
     event: Value,
     user: Value,
     amount: Value,
+    idempotency_key: Value,
 }
 
-pub(super) fn respond(outbox: &Outbox, bytes: &[u8]) -> Result<Response, Problem> {
-    if outbox.awaits_node.load(Relaxed) {
-        return Err(Problem::new(
-            StatusCode::SERVICE_UNAVAILABLE,
-            "the gate has not received the experiments from its node yet; send the outcome again later",
-        ));
+/// Records the outcome in a body, unless it is a repetition.
+pub(in crate::api) async fn record(api: &Api, bytes: &[u8]) -> Result<(), CallError> {
+    if api.outbox.awaits_node.load(Relaxed) {
+        return Err(CallError::Other {
+            message: "the gate has not received the experiments from its node yet; send the outcome again later".to_owned(),
+            is_temporary: true,
+        });
     }
-    record(outbox, bytes).map_err(Problem::bad_request)?;
-    Ok(response(StatusCode::ACCEPTED, JSON, "{}\n"))
+    let call: Call = body::parse(bytes, EXAMPLE).map_err(invalid)?;
+    let required = |key, value| {
+        let name = body::name(key, value).map_err(invalid)?;
+        name.ok_or_else(|| {
+            invalid(format!(
+                "the body has no `{key}`; send an object such as {EXAMPLE}"
+            ))
+        })
+    };
+    let event = required("event", &call.event)?;
+    let user = required("user", &call.user)?;
+    let amount = amount(&call.amount).map_err(invalid)?;
+    let key = body::text("idempotency_key", &call.idempotency_key)
+        .map_err(invalid)?
+        .unwrap_or_default();
+    if key.len() > MAX_KEY_BYTES {
+        return Err(CallError::LongKey(key.len()));
+    }
+    if !key.is_empty() {
+        // The event and the user take the places of a call's action and customer.
+        let id = Digest::of(["track", &event, &user, &key].map(str::as_bytes));
+        let fingerprint = Digest::of([&amount.to_le_bytes()[..]]);
+        match api
+            .gateway
+            .admission()
+            .repetitions()
+            .claim(id, fingerprint)
+            .await?
+        {
+            Claim::Repeated(_) => return Ok(()),
+            Claim::First(first) => first.store(&CallReply::default()),
+        }
+    }
+    api.outbox.track(&event, &user, amount);
+    Ok(())
 }
 
-fn record(outbox: &Outbox, bytes: &[u8]) -> Result<(), String> {
-    let call: Call = body::parse(bytes, EXAMPLE)?;
-    let required = |key, value| {
-        body::name(key, value)?
-            .ok_or_else(|| format!("the body has no `{key}`; send an object such as {EXAMPLE}"))
-    };
-    outbox.track(
-        &required("event", &call.event)?,
-        &required("user", &call.user)?,
-        amount(&call.amount)?,
-    );
-    Ok(())
+fn invalid(message: impl Into<String>) -> CallError {
+    CallError::Other {
+        message: message.into(),
+        is_temporary: false,
+    }
 }
 
 /// Accepts a number in a string too, since many languages write decimal types in this way.

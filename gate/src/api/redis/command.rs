@@ -1,6 +1,12 @@
 //! The commands that reach counters.
 
-use super::{parser::Words, reply::Reply, throttle::Throttle};
+use weir_admission::may_leave_state;
+
+use super::{
+    parser::Words,
+    reply::Reply,
+    throttle::{self, Throttle},
+};
 use crate::api::Api;
 
 /// A command that a session has accepted.
@@ -10,6 +16,8 @@ pub(super) enum Command<'a> {
     /// A call with all its words.
     Call(Verb, Words<'a>),
     Throttle(Throttle),
+    /// `DEL` with all its words.
+    Delete(Words<'a>),
 }
 
 #[derive(Clone, Copy)]
@@ -18,6 +26,7 @@ pub(super) enum Verb {
     Peek,
     Settle,
     Cancel,
+    Reset,
 }
 
 impl Command<'_> {
@@ -25,6 +34,9 @@ impl Command<'_> {
         let (verb, words) = match self {
             Self::Done(reply) => return reply,
             Self::Throttle(throttle) => return throttle.run(&api.counting).await,
+            Self::Delete(ref words) => {
+                return Box::pin(throttle::delete(&api.counting, &words[1..])).await;
+            }
             Self::Call(verb, ref words) => (verb, words),
         };
         let ([[_, target], fields @ ..], []) = words.as_chunks() else {
@@ -32,11 +44,16 @@ impl Command<'_> {
         };
         let gateway = &api.gateway;
         Reply::from(match verb {
+            Verb::Take if may_leave_state(fields) => api.take(target, fields).await,
             Verb::Take => gateway.take(target, fields).await,
             // Boxed, so that the common future stays small.
             Verb::Peek => Box::pin(gateway.peek(target, fields)).await,
-            Verb::Settle => gateway.admission().settle(target, fields),
-            Verb::Cancel => gateway.admission().cancel(target, fields),
+            Verb::Settle => api.settle(target, fields).await,
+            Verb::Cancel => api.cancel(target, fields).await,
+            Verb::Reset => {
+                let reset = Box::pin(api.reset(target, fields)).await;
+                return reset.map_or_else(Reply::error, |limits| Reply::Integer(limits.into()));
+            }
         })
     }
 }
@@ -48,6 +65,7 @@ impl Verb {
             Self::Peek => "WEIR.PEEK ACTION [FIELD VALUE]...",
             Self::Settle => "WEIR.SETTLE TICKET [tokens N]",
             Self::Cancel => "WEIR.CANCEL TICKET",
+            Self::Reset => "WEIR.RESET ACTION [FIELD VALUE]...",
         }
     }
 }

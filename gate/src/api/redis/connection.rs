@@ -52,13 +52,19 @@ impl Connection {
 
     pub(super) async fn serve(&mut self, api: &Api, closing: Closing) -> io::Result<End> {
         let mut closing = pin!(closing.begun());
-        // A client without the token must not keep one of the port's connections.
-        let token_deadline = Instant::now() + STALL_TIMEOUT;
-        let mut command_deadline = (!self.input.is_empty()).then_some(token_deadline);
-        while !self.session.is_ended {
-            let deadline = match self.session.is_trusted(api) {
-                true => command_deadline,
-                false => Some(token_deadline),
+        let from_now = || Instant::now() + STALL_TIMEOUT;
+        // A client without the token must not keep one of the port's connections. After `RESET` its time begins anew.
+        let mut token_deadline = None;
+        let mut command_deadline = None;
+        while !self.session.is_ended() {
+            if !self.input.is_empty() || self.session.is_skipping() {
+                command_deadline.get_or_insert_with(from_now);
+            }
+            let deadline = if self.session.is_trusted(api) {
+                token_deadline = None;
+                command_deadline
+            } else {
+                Some(*token_deadline.get_or_insert_with(from_now))
             };
             tokio::select! {
                 biased;
@@ -74,9 +80,6 @@ impl Connection {
                 timeout(STALL_TIMEOUT, self.stream.write_all(&self.output)).await??;
                 self.output.clear();
                 command_deadline = None;
-            }
-            if !self.input.is_empty() {
-                command_deadline.get_or_insert_with(|| Instant::now() + STALL_TIMEOUT);
             }
         }
         Ok(End::Finished)
@@ -110,6 +113,8 @@ async fn run_in_order(
             reply.encode(output);
             // Without this, a client with long pipelines keeps the thread for thousands of commands.
             consume_budget().await;
+        } else if api.relay.delays_calls() {
+            running.await.encode(output);
         } else {
             let others = Vec::from_iter(commands)
                 .into_iter()

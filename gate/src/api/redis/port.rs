@@ -6,10 +6,9 @@ use std::{future::ready, os::fd::OwnedFd, sync::Arc};
 
 use futures::StreamExt as _;
 use serde::{Deserialize, Serialize};
-use tokio::net::UnixStream;
+use tokio_stream::wrappers::UnboundedReceiverStream;
 use weir_serving::{
     SocketAddress,
-    hand_over::{self, Successor},
     listen::{self, Closing, Listener},
 };
 
@@ -17,13 +16,12 @@ use super::{
     connection::{Connection, End},
     session::Session,
 };
-use crate::api::{Api, MAX_CONNECTIONS, Token};
+use crate::api::{Api, MAX_CONNECTIONS, Token, relay::Connections};
 
 /// The state that all connections of the port share.
 pub(crate) struct RedisPort {
     pub api: Api,
     pub address: SocketAddress,
-    pub successor: Successor,
 }
 
 /// The state of a connection between two processes, as JSON. A version that cannot read it closes the connection.
@@ -42,12 +40,12 @@ impl RedisPort {
     pub(crate) async fn serve(
         self,
         listener: Listener,
-        predecessor: Option<UnixStream>,
+        predecessor: Connections,
         closing: Closing,
     ) {
         let port = Arc::new(self);
         let serve = |connection| port.clone().connection(connection, closing.clone());
-        let inherited = hand_over::arrivals(predecessor)
+        let inherited = UnboundedReceiverStream::new(predecessor)
             .filter_map(|(socket, state)| ready(port.adopt(socket, &state).map(serve)));
         let accept = |stream| serve(Connection::new(stream, Session::default(), Vec::new()));
         listener.keep_alive();
@@ -74,7 +72,7 @@ impl RedisPort {
         };
         let state = serde_json::to_vec(&state).unwrap_or_default();
         let socket = connection.stream.as_fd();
-        if !self.successor.pass(socket, &state).await {
+        if !self.api.relay.successor.pass(socket, &state).await {
             connection.close().await;
         }
     }

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 
 use weir_admission::{CallDecision, CallError};
+use weir_proto::gate::v1::CallLimit;
 
 /// The version of Redis from which clients infer that RESP3 and `CLIENT SETINFO` are served.
 const REDIS_VERSION: &str = "7.2.0";
@@ -21,8 +22,10 @@ pub(super) enum Reply {
     Status(&'static str),
     /// One line that begins with a code such as `ERR`.
     Error(String),
+    Integer(i64),
     Bulk(Vec<u8>),
-    Hello(Protocol),
+    /// The protocol and the id of the connection.
+    Hello(Protocol, i64),
     Decision(CallDecision),
     Throttled([i64; 5]),
 }
@@ -51,16 +54,21 @@ impl Reply {
         match self {
             Self::Status(text) => encoder.line(b'+', text),
             Self::Error(text) => encoder.line(b'-', text),
+            Self::Integer(number) => encoder.integer(*number),
             Self::Bulk(bytes) => encoder.bulk(bytes),
-            Self::Hello(protocol) => encoder.hello(*protocol),
+            Self::Hello(protocol, id) => encoder.hello(*protocol, *id),
             Self::Decision(decision) => {
-                encoder.number(b'*', 6);
+                let limits = decision.limits();
+                encoder.number(b'*', 6 + i64::from(limits.is_some()));
                 encoder.integer(decision.is_allowed().into());
                 encoder.integer(decision.remaining());
                 encoder.integer(decision.wait_ms());
                 encoder.bulk(decision.limit());
                 encoder.bulk(decision.reason());
                 encoder.bulk(decision.ticket());
+                if let Some(limits) = limits {
+                    encoder.limits(limits);
+                }
             }
             Self::Throttled(numbers) => {
                 encoder.number(b'*', 5);
@@ -79,7 +87,7 @@ impl From<Result<CallDecision, CallError>> for Reply {
 struct Encoder<'a>(&'a mut Vec<u8>);
 
 impl Encoder<'_> {
-    fn hello(&mut self, protocol: Protocol) {
+    fn hello(&mut self, protocol: Protocol, id: i64) {
         match protocol {
             Protocol::Resp2 => self.line(b'*', "14"),
             Protocol::Resp3 => self.line(b'%', "7"),
@@ -89,11 +97,23 @@ impl Encoder<'_> {
         }
         self.integer(protocol as i64);
         self.bulk("id");
-        self.integer(1);
+        self.integer(id);
         for word in ["mode", "standalone", "role", "master", "modules"] {
             self.bulk(word);
         }
         self.line(b'*', "0");
+    }
+
+    #[inline(never)]
+    fn limits(&mut self, limits: &[CallLimit]) {
+        self.number(b'*', limits.len() as i64);
+        for limit in limits {
+            self.number(b'*', 4);
+            self.bulk(&limit.name);
+            for number in [limit.size.into(), limit.remaining, limit.reset_ms] {
+                self.integer(number.cast_signed());
+            }
+        }
     }
 
     fn integer(&mut self, number: i64) {

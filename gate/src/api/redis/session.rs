@@ -1,12 +1,20 @@
 //! The state of one connection, and the commands with which clients set it up.
 
+use std::{
+    sync::{
+        LazyLock,
+        atomic::{AtomicI64, Ordering::Relaxed},
+    },
+    time::UNIX_EPOCH,
+};
+
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 use weir_admission::Quoted;
 
 use super::{
     command::{Command, Verb},
-    parser::{ParseError, Words, parse},
+    parser::{Oversized, ParseError, Words, parse},
     reply::{Protocol, Reply},
     throttle::Throttle,
 };
@@ -22,15 +30,30 @@ const NO_TRANSACTIONS: &str =
 pub(super) struct Session {
     protocol: Protocol,
     has_sent_token: bool,
-    /// True if the client has gone on after `MULTI` without reading its error. It will discard all replies until `EXEC`.
+    /// True from `MULTI` until `EXEC`. The client would discard the replies to its calls, so none is decided.
     is_in_transaction: bool,
-    /// True if no further command is read.
-    pub(super) is_ended: bool,
+    /// True if the input is not read as commands: until the end of `oversized`, or else for good. A version without
+    /// that field thus closes the connection, and never takes the rest of a value for commands.
+    #[serde(rename = "is_ended")]
+    discards_input: bool,
+    oversized: Option<Oversized>,
+    /// The connection's number, once a client has asked for it.
+    id: Option<i64>,
 }
 
 impl Session {
     pub(super) const fn is_trusted(&self, api: &Api) -> bool {
         self.has_sent_token || api.token.is_none()
+    }
+
+    /// Returns true if no further command is read.
+    pub(super) const fn is_ended(&self) -> bool {
+        self.discards_input && !self.is_skipping()
+    }
+
+    /// Returns true if the rest of an oversized command has yet to arrive.
+    pub(super) const fn is_skipping(&self) -> bool {
+        self.oversized.is_some()
     }
 
     /// Removes the next command from the input. Returns `None` if it is incomplete, or the session has ended.
@@ -39,20 +62,46 @@ impl Session {
         api: &Api,
         input: &mut &'a [u8],
     ) -> Option<Command<'a>> {
+        if self.discards_input {
+            return self.skip(input).map(Command::Done);
+        }
+        // `redis-cli --pipe` sends an empty line before its last command.
+        while let [b'\r' | b'\n', rest @ ..] = input {
+            *input = rest;
+        }
         match parse(input) {
-            _ if self.is_ended => None,
             Ok((words, rest)) => {
                 *input = rest;
                 Some(self.accept(api, words, !rest.is_empty()))
             }
             Err(ParseError::Incomplete) => None,
-            Err(error) => {
-                self.is_ended = true;
-                Some(Command::Done(Reply::error(format_args!(
-                    "Protocol error: {error}"
-                ))))
+            Err(ParseError::TooLong) if self.is_trusted(api) => {
+                self.discards_input = true;
+                self.oversized = Some(Oversized::default());
+                self.skip(input).map(Command::Done)
             }
+            Err(error) => Some(Command::Done(self.end_with(error))),
         }
+    }
+
+    /// Discards the input of an oversized command, and returns its reply once it has ended.
+    #[cold]
+    fn skip(&mut self, input: &mut &[u8]) -> Option<Reply> {
+        match self.oversized.as_mut()?.skip(input) {
+            Ok(()) => {
+                self.discards_input = false;
+                self.oversized = None;
+                Some(Reply::error(ParseError::TooLong))
+            }
+            Err(ParseError::Incomplete) => None,
+            Err(error) => Some(self.end_with(error)),
+        }
+    }
+
+    fn end_with(&mut self, error: ParseError) -> Reply {
+        self.discards_input = true;
+        self.oversized = None;
+        Reply::error(format_args!("Protocol error: {error}"))
     }
 
     /// Takes the words of the next command, which `is_pipelined` if more input follows it.
@@ -67,25 +116,74 @@ impl Session {
                 _ => Reply::usage("AUTH [USER] TOKEN"),
             },
             b"QUIT" => {
-                self.is_ended = true;
+                self.discards_input = true;
                 Reply::OK
             }
+            b"RESET" => self.reset(arguments),
             _ if !self.is_trusted(api) => Reply::Error(NO_TOKEN.to_owned()),
-            name @ (b"MULTI" | b"EXEC" | b"DISCARD") => {
-                self.is_in_transaction = name == b"MULTI" && is_pipelined;
-                Reply::error(NO_TRANSACTIONS)
-            }
+            name @ (b"MULTI" | b"EXEC" | b"DISCARD") => self.transaction(name, is_pipelined),
             _ if self.is_in_transaction => Reply::error(NO_TRANSACTIONS),
             b"WEIR.TAKE" => return Command::Call(Verb::Take, words),
             b"WEIR.PEEK" => return Command::Call(Verb::Peek, words),
             b"WEIR.SETTLE" => return Command::Call(Verb::Settle, words),
             b"WEIR.CANCEL" => return Command::Call(Verb::Cancel, words),
+            b"WEIR.RESET" => return Command::Call(Verb::Reset, words),
+            b"DEL" => return Command::Delete(words),
             b"CL.THROTTLE" => match Throttle::parse(&api.counting, arguments) {
                 Ok(throttle) => return Command::Throttle(throttle),
                 Err(message) => Reply::error(message),
             },
+            b"CLIENT" => self.client(arguments),
             name => without_effect(name, arguments),
         })
+    }
+
+    /// Begins or ends a transaction, all of whose commands fail.
+    fn transaction(&mut self, name: &[u8], is_pipelined: bool) -> Reply {
+        let is_accepted = match name {
+            // This client may wait for the reply. After an error it would never end the transaction, and all later
+            // calls on its connection would fail.
+            b"MULTI" => !is_pipelined,
+            b"DISCARD" => self.is_in_transaction,
+            _ => false,
+        };
+        self.is_in_transaction = name == b"MULTI";
+        if is_accepted {
+            Reply::OK
+        } else {
+            Reply::error(NO_TRANSACTIONS)
+        }
+    }
+
+    fn reset(&mut self, arguments: &[&[u8]]) -> Reply {
+        if !arguments.is_empty() {
+            return Reply::usage("RESET for the connection, or WEIR.RESET for a counter");
+        }
+        *self = Self {
+            id: self.id,
+            ..Self::default()
+        };
+        Reply::Status("RESET")
+    }
+
+    fn client(&mut self, arguments: &[&[u8]]) -> Reply {
+        match arguments {
+            [name] if name.eq_ignore_ascii_case(b"ID") => Reply::Integer(self.id()),
+            [name, _, _] if name.eq_ignore_ascii_case(b"SETINFO") => Reply::OK,
+            [name, _] if name.eq_ignore_ascii_case(b"SETNAME") => Reply::OK,
+            _ => Reply::error(
+                "unknown subcommand; Weir serves CLIENT ID, CLIENT SETINFO and CLIENT SETNAME",
+            ),
+        }
+    }
+
+    fn id(&mut self) -> i64 {
+        /// Begins at the time in microseconds, and so above the ids of the connections that a reload passes on.
+        static NEXT: LazyLock<AtomicI64> = LazyLock::new(|| {
+            let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+            AtomicI64::new(now.as_micros().try_into().unwrap_or(1))
+        });
+        *self.id.get_or_insert_with(|| NEXT.fetch_add(1, Relaxed))
     }
 
     fn hello(&mut self, api: &Api, arguments: &[&[u8]]) -> Reply {
@@ -111,7 +209,7 @@ impl Session {
             return Reply::Error(NO_TOKEN.to_owned());
         }
         self.protocol = protocol;
-        Reply::Hello(protocol)
+        Reply::Hello(protocol, self.id())
     }
 
     /// A gate without a token accepts any password, so that applications can get theirs first.
@@ -129,22 +227,32 @@ impl Session {
 fn without_effect(name: &[u8], arguments: &[&[u8]]) -> Reply {
     match (name, arguments) {
         (b"PING", []) => Reply::Status("PONG"),
-        (b"PING", [message]) => Reply::Bulk(message.to_vec()),
+        (b"PING" | b"ECHO", [message]) => Reply::Bulk(message.to_vec()),
         (b"PING", _) => Reply::usage("PING [MESSAGE]"),
+        (b"ECHO", _) => Reply::usage("ECHO MESSAGE"),
+        (b"UNWATCH", []) => Reply::OK,
+        (b"UNWATCH", _) => Reply::usage("UNWATCH"),
         (b"INFO", _) => Reply::info(),
         (b"SELECT", [b"0"]) => Reply::OK,
         (b"SELECT", _) => Reply::error("Weir has only the database 0"),
-        (b"CLIENT", [setting, _, _]) if setting.eq_ignore_ascii_case(b"SETINFO") => Reply::OK,
-        (b"CLIENT", [setting, _]) if setting.eq_ignore_ascii_case(b"SETNAME") => Reply::OK,
-        (b"CLIENT", _) => {
-            Reply::error("unknown subcommand; Weir serves CLIENT SETINFO and CLIENT SETNAME")
-        }
         (b"EVAL" | b"EVALSHA" | b"SCRIPT", _) => Reply::error(
             "Weir runs no scripts; put the limit into the requests file, and call WEIR.TAKE",
         ),
         _ => Reply::error(format_args!(
-            "unknown command {}; Weir serves WEIR.TAKE, WEIR.PEEK, WEIR.SETTLE, WEIR.CANCEL and CL.THROTTLE",
+            "unknown command {}; Weir serves WEIR.TAKE, WEIR.PEEK, WEIR.SETTLE, WEIR.CANCEL, WEIR.RESET, CL.THROTTLE and DEL",
             Quoted::new(name)
         )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_session_of_an_earlier_release_is_read() {
+        let stored = r#"{"protocol":"Resp3","has_sent_token":true,"is_in_transaction":false,"is_ended":false}"#;
+        let session: Session = serde_json::from_str(stored).unwrap();
+        assert!(session.has_sent_token && !session.is_ended() && !session.is_skipping());
     }
 }

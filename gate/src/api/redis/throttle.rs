@@ -1,9 +1,13 @@
 //! `CL.THROTTLE`, the command of redis-cell, for limits that are in no file.
 
-use std::{num::NonZeroU32, str::FromStr, time::Duration};
+use std::{
+    num::{NonZeroU32, NonZeroU64},
+    str::FromStr,
+    time::Duration,
+};
 
-use weir_admission::{KEY_SPACE, Quoted, whole_seconds};
-use weir_counting::{Charge, Counting, Limit, Outcome, Verdict};
+use weir_admission::{CallError, KEY_SPACE, Quoted, whole_seconds};
+use weir_counting::{Charge, Clearing, Counting, Key, Limit, Outcome, Verdict};
 use weir_model::requests::push_attribute;
 
 use super::reply::Reply;
@@ -36,9 +40,7 @@ impl Throttle {
         if limit.refill_time(limit.capacity()) > Some(MAX_REFILL_TIME) {
             return Err("this bucket would take more than 100 years to refill".to_owned());
         }
-        let mut text = String::with_capacity(key.len());
-        push_attribute(&mut text, key);
-        let key = counting.key(NAME, [KEY_SPACE, NAME, &text]);
+        let key = counter_key(counting, key);
         // All quantities beyond the burst get the same reply.
         let hits = u64::from(quantity).min(limit.capacity() + 1);
         Ok(Self(Charge::new(key, limit, hits.cast_signed())))
@@ -81,6 +83,33 @@ impl Throttle {
             seconds(until_full.saturating_sub(refused)),
         ]
     }
+}
+
+/// Refills the buckets of keys, and replies with the number of keys that had used some.
+pub(super) async fn delete(counting: &Counting, keys: &[&[u8]]) -> Reply {
+    /// The owner finds the buckets whatever their numbers are.
+    const ANY_BUCKET: Limit = Limit::Bucket {
+        seconds: NonZeroU64::MIN,
+        tokens: NonZeroU32::MIN,
+        burst: 1,
+    };
+    if keys.is_empty() {
+        return Reply::usage("DEL KEY...");
+    }
+    let charge = |key: &&[u8]| {
+        Charge::new(counter_key(counting, key), ANY_BUCKET, 0).cleared(Some(Clearing::AllPeriods))
+    };
+    let charges = Vec::from_iter(keys.iter().map(charge));
+    match counting.clear(&charges).await {
+        Some(used) => Reply::Integer(used as i64),
+        None => Reply::error(CallError::Unconfirmed),
+    }
+}
+
+fn counter_key(counting: &Counting, key: &[u8]) -> Key {
+    let mut text = String::with_capacity(key.len());
+    push_attribute(&mut text, key);
+    counting.key(NAME, [KEY_SPACE, NAME, &text])
 }
 
 /// Parses a number of 32 bits. `least` is the smallest value of its type.

@@ -1,13 +1,19 @@
 //! Tests of the ports for applications.
 
+mod amounts;
 mod calls;
 pub(super) mod client;
 mod flags;
+mod handshakes;
 mod http;
+mod limits;
 mod openapi;
+mod periods;
 mod ports;
 mod redis;
-mod reload;
+pub(super) mod reload;
+mod repetitions;
+mod resets;
 mod throttle;
 pub(super) mod tickets;
 

@@ -17,6 +17,7 @@ fn requests() -> String {
     format!(
         "{SMS}flag = [{{ name = 'checkout', value = 'classic' }}, {{ name = 'size', value = 3 }}]"
     )
+    .replace("name = \"all\",", "name = \"all\", reset = true,")
 }
 
 /// Prepares a gate whose node never starts.
@@ -69,12 +70,19 @@ fn expected_names(reply: &Reply) -> BTreeSet<String> {
         .collect()
 }
 
-/// Returns true if a value has a type of the schema, and is not below its minimum.
+/// Returns true if a value has a type of the schema, and is within its bounds.
 fn fits(value: &Value, schema: &Value) -> bool {
     let name = match value {
         Value::Null => "null",
         Value::Bool(_) => "boolean",
         Value::Number(number) if number.as_f64() < schema["minimum"].as_f64() => return false,
+        Value::Number(number)
+            if schema["maximum"]
+                .as_f64()
+                .is_some_and(|most| number.as_f64() > Some(most)) =>
+        {
+            return false;
+        }
         Value::Number(number) if number.is_i64() => "integer",
         Value::Number(_) => "number",
         Value::String(_) => "string",
@@ -202,6 +210,8 @@ async fn fields_and_their_types_are_as_described() {
         let schema = body_schema(described);
         let with = async |name: &str, value: &Value| {
             let mut body = example(schema);
+            // These calls differ, so they cannot share a key.
+            body.as_object_mut().unwrap().remove("idempotency_key");
             body[name] = value.clone();
             post(server, path, &body.to_string()).await
         };

@@ -15,7 +15,7 @@ use crate::gateway::support::{Gate, free_address, until};
 
 const TAKE: &str = "WEIR.TAKE summarize";
 
-async fn reload_completely(gate: &Gate) {
+pub(in crate::gateway) async fn reload_completely(gate: &Gate) {
     gate.reload().await;
     until("the old processes have ended", async || {
         gate.running().len() == 1

@@ -11,6 +11,7 @@ use super::{
     documents::{Documents, parse_requests, sentence},
     outline::{Outline, inline},
     splittable::{self, MAX_EDITS},
+    users::{self, User},
 };
 use crate::{
     Diagnostic, Scope, Table, Value, quantity,
@@ -41,6 +42,7 @@ pub(super) struct ArmText<'d> {
     pub(super) arm: Arm,
     pub(super) name: Value<'d>,
     pub(super) overrides: Vec<Override<'d>>,
+    pub(super) users: Vec<User<'d>>,
 }
 
 /// New values for some keys of a limit, a route or a flag.
@@ -61,6 +63,10 @@ pub(super) fn read(mut table: Table<'_>) -> Option<ArmText<'_>> {
     let limits = table.optional_as("limit", |value| value.entries(MAX_EDITS));
     let routes = table.optional_as("route", |value| value.entries(MAX_EDITS));
     let flags = table.optional_as("flag", |value| value.entries(MAX_EDITS));
+    let users = table
+        .optional("users")
+        .map(|value| users::read(&value))
+        .unwrap_or_default();
     table.finish();
     let (mut overrides, mut descriptor_rates) = (Vec::new(), Vec::new());
     for (name, value) in limits.flatten().unwrap_or_default() {
@@ -80,9 +86,11 @@ pub(super) fn read(mut table: Table<'_>) -> Option<ArmText<'_>> {
             weight: u32::try_from(weight?.unwrap_or(1)).ok()?,
             edits: Vec::new(),
             descriptor_rates,
+            users: users.iter().map(|&(user, _)| user.to_owned()).collect(),
         },
         name: name_value?,
         overrides,
+        users,
     })
 }
 
@@ -234,7 +242,16 @@ impl Override<'_> {
         };
         let sections = self.sections.iter();
         let names = sections.flat_map(|section| in_force.outline(*section).names(*section));
-        no_such(kind, self.name, &names.collect::<Vec<_>>())
+        let names: Vec<_> = names.collect();
+        let error = no_such(kind, self.name, &names);
+        // TOML reads `a.b = 1` as `a = { b = 1 }`.
+        let start = format!("{}.", self.name);
+        match names.iter().find(|name| name.starts_with(&start)) {
+            Some(dotted) if self.flag_kind == Some(FlagKind::Table) => error.suggest(format!(
+                "write a name with a dot in quotation marks, like {{ \"{dotted}\" = VALUE }}"
+            )),
+            _ => error,
+        }
     }
 }
 
@@ -343,7 +360,7 @@ mod tests {
     use crate::Problem;
 
     /// The keys of limits that arms must not change.
-    const FIXED_KEYS: [&str; 10] = [
+    const FIXED_KEYS: [&str; 12] = [
         "name",
         "block",
         "floor",
@@ -354,6 +371,8 @@ mod tests {
         "block_for",
         "advertise",
         "compressed_prompt",
+        "reset",
+        "time_zone",
     ];
 
     /// Returns the keys that a reader asked for, which it lists in its error about an unknown key.

@@ -66,6 +66,14 @@ impl Counted {
     }
 }
 
+/// Returns `credits` or `units`, if an amount is written in them.
+pub(super) fn credit_unit(amount: &str) -> Option<&'static str> {
+    let amount = amount.to_ascii_lowercase();
+    ["credits", "units"]
+        .into_iter()
+        .find(|unit| amount.contains(unit.trim_end_matches('s')))
+}
+
 /// A rate of whole tokens in whole seconds.
 #[derive(Clone, Copy)]
 pub(crate) struct Rate {

@@ -12,7 +12,7 @@ use crate::{
     requests::{Allowance, AnswerCost, Conditions, RefusalTemplate, RequestLimit},
 };
 
-pub(super) fn limit(limit: &RequestLimit, routes: &[&str], actions: &[&str]) -> Settings<25> {
+pub(super) fn limit(limit: &RequestLimit, routes: &[&str], actions: &[&str]) -> Settings<27> {
     let RequestLimit {
         name: _,
         // `routes` is empty for a limit on all routes.
@@ -40,6 +40,8 @@ pub(super) fn limit(limit: &RequestLimit, routes: &[&str], actions: &[&str]) -> 
         block_for,
         is_advertised,
         minimum,
+        is_resettable,
+        time_zone,
     } = limit;
     let numbers = |key| text((allowance.key() == key).then(|| limit.describe(*allowance)));
     let amount = |amount: u32| format!("{amount} {}", limit.unit());
@@ -54,6 +56,8 @@ pub(super) fn limit(limit: &RequestLimit, routes: &[&str], actions: &[&str]) -> 
             source,
             reserve,
             compressed_prompt,
+            // It is part of each amount.
+            credit_unit: _,
         }) => (source.to_string(), *reserve, *compressed_prompt),
         None => (String::new(), None, None),
     };
@@ -100,6 +104,8 @@ pub(super) fn limit(limit: &RequestLimit, routes: &[&str], actions: &[&str]) -> 
         ("block_for", time(*block_for)),
         ("advertise", text((!is_advertised).then_some(false))),
         ("minimum", text(minimum.as_ref())),
+        ("reset", text(is_resettable.then_some(true))),
+        ("time_zone", text(time_zone.as_ref())),
     ]
 }
 

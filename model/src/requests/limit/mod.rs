@@ -72,6 +72,10 @@ pub struct RequestLimit {
     pub is_advertised: bool,
     /// The parts of the rate that are guaranteed to its clients. Only with [`Allowance::Rate`], and without `wait`.
     pub minimum: Option<Minimum>,
+    /// True for `reset = true`: applications may reset its keys.
+    pub is_resettable: bool,
+    /// The IANA name of the zone in which its days and months begin. `None` means UTC.
+    pub time_zone: Option<String>,
 }
 
 impl RequestLimit {
@@ -105,7 +109,7 @@ impl RequestLimit {
         self.body_fields().next().is_some()
     }
 
-    /// Returns `block_for` and `advertise = false` in words, as far as the limit has them.
+    /// Returns `block_for`, `advertise = false`, `reset` and `time_zone` in words, as far as the limit has them.
     #[must_use]
     pub fn notes(&self) -> Vec<String> {
         let seconds = self
@@ -121,7 +125,12 @@ impl RequestLimit {
             format!("blocks for {count}{time}")
         });
         let hidden = (!self.is_advertised).then(|| "not advertised".into());
-        block.into_iter().chain(hidden).collect()
+        let reset = self.is_resettable.then(|| "resettable".into());
+        let zone = self
+            .time_zone
+            .as_ref()
+            .map(|zone| format!("midnight in {zone}"));
+        [block, hidden, reset, zone].into_iter().flatten().collect()
     }
 
     /// Returns true if the limit also applies to requests without a route.
@@ -158,8 +167,11 @@ impl RequestLimit {
     }
 
     /// Returns the time of the earliest request that may still count at `now_s`. Both are seconds since the Unix epoch.
+    /// `has_own_months` is true if some customer's months begin on a day of its own.
     #[must_use]
-    pub fn counts_since_s(&self, now_s: u64) -> u64 {
+    pub fn counts_since_s(&self, now_s: u64, has_own_months: bool) -> u64 {
+        let has_zone = self.time_zone.is_some();
+        let has_own_months = has_own_months && self.per.contains(&Per::Customer);
         let since_s = |allowance: &Allowance| match *allowance {
             Allowance::Rate {
                 seconds,
@@ -171,6 +183,11 @@ impl RequestLimit {
                 now_s.saturating_sub(seconds.get().saturating_mul(periods).saturating_add(wait_s))
             }
             Allowance::Quota { window, .. } => match window {
+                // A change of the clocks adds less than a day.
+                Window::DAY if has_zone => now_s.saturating_sub(2 * DAY_S),
+                Window::CalendarMonth if has_zone || has_own_months => {
+                    now_s.saturating_sub(32 * DAY_S)
+                }
                 Window::Seconds(seconds) => now_s - now_s % seconds,
                 Window::CalendarMonth => month_of(now_s / DAY_S).0 * DAY_S,
             },
@@ -197,6 +214,10 @@ impl RequestLimit {
     #[must_use]
     pub const fn unit(&self) -> &'static str {
         match self.cost {
+            Some(AnswerCost {
+                credit_unit: Some(unit),
+                ..
+            }) => unit,
             Some(_) => "tokens",
             None => "requests",
         }
@@ -231,7 +252,7 @@ pub enum Allowance {
         /// The size of the bucket, at least 1.
         burst: u32,
     },
-    /// A window of UTC time.
+    /// A window of the wall clock.
     Quota {
         /// The window.
         window: Window,
@@ -308,8 +329,17 @@ pub enum Window {
 }
 
 impl Window {
+    /// The days of the calendar.
+    pub const DAY: Self = Self::Seconds(NonZeroU64::new(DAY_S).expect("it is not zero"));
+
     /// The units of formatted windows above a second, with their seconds. Stored overrides have them.
     pub(super) const UNITS: [(u64, &str); 3] = [(86_400, "day"), (3_600, "h"), (60, "min")];
+
+    /// Returns true for a day or a month, to which a time zone applies.
+    #[must_use]
+    pub const fn follows_calendar(self) -> bool {
+        matches!(self, Self::DAY | Self::CalendarMonth)
+    }
 }
 
 /// Formats the window as in a file: `s`, `15min`, `month`.

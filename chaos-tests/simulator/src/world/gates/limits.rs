@@ -184,7 +184,11 @@ const fn holders(rate: u32, burst: u32) -> RequestLimit {
 
 const fn quota(seconds: u64, quota: u32) -> Limit {
     let seconds = NonZeroU64::new(seconds).expect("a window has a length");
-    Limit::Quota { seconds, quota }
+    Limit::Quota {
+        seconds,
+        quota,
+        boundaries: None,
+    }
 }
 
 const fn bucket(rate: u32, burst: u32) -> Limit {

@@ -300,7 +300,7 @@ impl RequestOracle {
         if request.confirmed > (end_s, outcome.before) && request.confirmed.0 == end_s {
             return Err(("G3", "the owner lacks confirmed hits".to_owned()));
         }
-        if let Limit::Quota { seconds, quota } = request.customer.limit().larger
+        if let Limit::Quota { seconds, quota, .. } = request.customer.limit().larger
             && seconds.get() == DAY_S
             && outcome.before > possible + history.lost_steps * u64::from(quota) / STEP_DIVISOR
         {
@@ -349,7 +349,7 @@ impl RequestOracle {
                     return Err((check, format!("{hits} hits are admitted in {span:?}")));
                 }
             }
-            Limit::Quota { seconds, quota } => {
+            Limit::Quota { seconds, quota, .. } => {
                 let length = seconds.get();
                 let end_s = match sharer {
                     Some(_) => (answer.unix.as_secs() / length + 1) * length,

@@ -17,12 +17,14 @@ const BLOCK: Block = Block {
     receipt: Receipt {
         epoch: 4,
         position: 5,
+        generation: 6,
     },
 };
 const BUCKET: Counter = Counter::Bucket(Bucket {
     full_at_ns: u64::MAX,
     tokens: NonZeroU32::MAX,
     burst: u32::MAX - 1,
+    has_only_use: true,
 });
 
 #[test]
@@ -38,6 +40,7 @@ fn messages_survive_the_wire() {
         max_overdraft: 5,
         headroom: 7,
         is_within_minimum: true,
+        clearing: Some(Clearing::Reset),
     };
     let ask = Ask {
         charge: charge(Limit::Window { seconds, quota: 8 }),
@@ -80,7 +83,16 @@ fn messages_survive_the_wire() {
         },
     };
     for message in [
-        ask_for(Limit::Quota { seconds, quota: 8 }),
+        ask_for(Limit::Quota {
+            seconds,
+            quota: 8,
+            boundaries: None,
+        }),
+        ask_for(Limit::Quota {
+            seconds,
+            quota: 8,
+            boundaries: Boundaries::new([60, 180, 360]),
+        }),
         ask_for(Limit::Slots { slots: 8 }),
         Message::Slots {
             slots: vec![Slot {

@@ -25,18 +25,20 @@ use super::{
     amount::{self, Counted, Rate},
     cost,
     foreign::absent_feature,
-    language::{BLOCKS_LEVEL, CONDITIONS_LEVEL, MAX_LONG_LIST, Scope},
+    language::{BLOCKS_LEVEL, CONDITIONS_LEVEL, MAX_LONG_LIST, RESETS_LEVEL, Scope},
     names::{Entry, Names},
     surprises::REQUESTS_OF_A_PAGE,
     web,
 };
-use crate::{Diagnostic, Severity, Table, Value, quantity};
+use crate::{Diagnostic, Severity, Table, Value, quantity, time_zone};
 
 const SHORTEST_WAIT: Duration = Duration::from_millis(1);
 const SHORTEST_DROP: Duration = Duration::from_secs(1);
 const LONGEST_TIME: Duration = Duration::from_secs(86_400);
 /// The excess that the counters keep, in percent.
 const KEPT_EXCESS_PERCENT: u64 = 10;
+/// The time to refill a bucket from which a customer notices that a larger plan begins empty.
+const SLOW_REFILL: Duration = Duration::from_hours(1);
 
 /// A limit, its routes and actions, and the values at which problems with them are reported.
 pub(super) struct LimitText<'d> {
@@ -94,6 +96,8 @@ pub(super) fn read<'d>(
     });
     let block_for = if_present(&keys.block_for, block_time);
     let is_advertised = if_present(&keys.advertise, Value::boolean);
+    let is_resettable = if_present(&keys.reset, Value::boolean);
+    let time_zone = if_present(&keys.time_zone, |value| value.parsed(zone_name));
     table.misplaced(&[("slots", "[[service]]")]);
     table.misplaced(&["from", "methods", "headers", "body"].map(|key| (key, "`only` or `except`")));
     table.misplaced(&[
@@ -124,6 +128,8 @@ pub(super) fn read<'d>(
         block_for: block_for?,
         is_advertised: is_advertised?.unwrap_or(true),
         minimum: minimum?,
+        is_resettable: is_resettable?.unwrap_or(false),
+        time_zone: time_zone?,
     };
     keys.check_combination(&limit);
     body::check_keys(&keys, &limit);
@@ -145,6 +151,17 @@ fn block_time(value: &Value<'_>) -> Option<Duration> {
         );
     }
     Some(time)
+}
+
+/// Returns the name of a time zone in its usual spelling.
+fn zone_name(text: &str) -> Result<String, Diagnostic> {
+    match time_zone::named(text.trim()) {
+        Ok(zone) => Ok(zone.iana_name().unwrap_or(text).to_owned()),
+        Err(unknown) => Err(
+            Diagnostic::new(format!("unknown time zone {:?}", unknown.name))
+                .suggest(unknown.advice),
+        ),
+    }
 }
 
 /// Reads an optional value. The outer `None` stands for an error.
@@ -183,6 +200,8 @@ struct Keys<'d> {
     block_for: Option<Value<'d>>,
     advertise: Option<Value<'d>>,
     compressed_prompt: Option<Value<'d>>,
+    reset: Option<Value<'d>>,
+    time_zone: Option<Value<'d>>,
 }
 
 type Plans = BTreeMap<String, Option<Allowance>>;
@@ -209,6 +228,8 @@ impl<'d> Keys<'d> {
             block_for: since(BLOCKS_LEVEL, "block_for"),
             advertise: since(BLOCKS_LEVEL, "advertise"),
             compressed_prompt: since(BLOCKS_LEVEL, "compressed_prompt"),
+            reset: since(RESETS_LEVEL, "reset"),
+            time_zone: since(RESETS_LEVEL, "time_zone"),
             per: table.optional("per"),
             kinds: kinds.into_iter().flatten().collect(),
             burst: table.optional("burst"),
@@ -371,6 +392,8 @@ impl<'d> Keys<'d> {
         });
         Some(Some(AnswerCost {
             source: source?,
+            credit_unit: (self.actions.as_ref().and(self.kinds.first()))
+                .and_then(|kind| amount::credit_unit(kind.written())),
             compressed_prompt: compressed_prompt?,
             reserve: reserve.map_or(Some(None), |reserve| reserve.map(Some))?,
         }))
@@ -411,7 +434,23 @@ impl<'d> Keys<'d> {
         let can_be_address = |part: &Per| {
             *part == Per::Address || limit.has_routes && !matches!(part, Per::Route | Per::Plan)
         };
+        let follows_calendar = |allowance| matches!(allowance, Allowance::Quota { window, .. } if window.follows_calendar());
         for (value, is_allowed, message) in [
+            (
+                &self.reset,
+                limit.has_actions || !limit.is_resettable,
+                "applications reset a limit through its actions, so \"reset\" needs `actions`; operators can use `weir limits reset` on any limit",
+            ),
+            (
+                &self.reset,
+                !(is_concurrent && limit.is_resettable),
+                "only a limit with \"rate\" or \"quota\" can be reset; slots return when their tickets end",
+            ),
+            (
+                &self.time_zone,
+                limit.allowances().any(follows_calendar),
+                "only a \"quota\" per day or month has a time zone",
+            ),
             (
                 &self.burst,
                 is_rate,
@@ -539,6 +578,17 @@ impl<'d> Keys<'d> {
                 .suggest("add \"customer\" or \"plan\" to `per`, or divide one rate with `minimum`"),
             );
         }
+        if let Some(value) = self
+            .plans
+            .as_ref()
+            .filter(|_| limit.is_strict && upgrades_slowly(limit))
+        {
+            value.remark(
+                Severity::Note,
+                Diagnostic::new("under a strict rate, the added burst of a larger plan starts empty, so an upgrade takes an hour or more to apply in full")
+                    .suggest("write \"quota\" instead of \"rate\" to serve an upgrade at once"),
+            );
+        }
         let reserve = limit.cost.as_ref().and_then(|cost| cost.reserve);
         if let Some((reserve, value)) = reserve.zip(self.reserve.as_ref()) {
             check_reserve(limit, reserve.get(), value);
@@ -561,6 +611,14 @@ impl<'d> Keys<'d> {
             );
         }
     }
+}
+
+/// Returns true if the bucket of some plan needs [`SLOW_REFILL`] to fill.
+fn upgrades_slowly(limit: &RequestLimit) -> bool {
+    limit.plans.values().flatten().any(|&allowance| {
+        matches!(allowance, Allowance::Rate { seconds, tokens, burst }
+            if seconds.get() * u64::from(burst) / u64::from(tokens.get()) >= SLOW_REFILL.as_secs())
+    })
 }
 
 fn check_reserve(limit: &RequestLimit, reserve: u32, value: &Value<'_>) {

@@ -1,0 +1,86 @@
+//! The running months of customers whose first day has changed.
+//!
+//! A window follows a new calendar when its owner next sees the key. So a gate reads these counters at once, or the
+//! month of a customer that makes no request for a while would end on its old day.
+
+use std::{
+    collections::BTreeSet,
+    mem,
+    sync::{Mutex, PoisonError},
+    time::Duration,
+};
+
+use tokio::sync::Notify;
+use weir_model::requests::{Override, Per, Setting, Window};
+
+use crate::rules::Rules;
+
+/// The customers whose counters have yet to be read. Beyond [`Override::MAX_COUNT`] they wait for their next request.
+#[derive(Default)]
+pub struct ChangedMonths {
+    customers: Mutex<BTreeSet<Box<str>>>,
+    is_due: Notify,
+}
+
+impl ChangedMonths {
+    /// Notes the customers whose first day differs between two versions of a shard.
+    pub(crate) fn compare(&self, old: &[Override], new: &[Override]) {
+        let [old, new] = [old, new].map(|overrides| {
+            BTreeSet::from_iter(overrides.iter().filter_map(|one| match one.setting {
+                Setting::MonthStarts(day) => Some((&one.customer, day)),
+                _ => None,
+            }))
+        });
+        if old != new {
+            let mut customers = self
+                .customers
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner);
+            let room = Override::MAX_COUNT - customers.len();
+            customers.extend(
+                old.symmetric_difference(&new)
+                    .take(room)
+                    .map(|&(name, _)| name.clone()),
+            );
+            self.is_due.notify_one();
+        }
+    }
+
+    /// Waits for changes, and takes their customers.
+    pub async fn next(&self) -> BTreeSet<Box<str>> {
+        self.is_due.notified().await;
+        mem::take(
+            &mut self
+                .customers
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner),
+        )
+    }
+}
+
+impl Rules {
+    /// Moves the running windows of a customer's monthly quotas to its present calendar. It counts nothing.
+    pub async fn align_months(&self, customer: &str) {
+        let counting = self.admission.counting();
+        let overrides = self.admission.overrides().of(customer.as_bytes());
+        let own = self
+            .limits
+            .iter()
+            .filter(|rule| rule.limit.per == [Per::Customer]);
+        let reads = Vec::from_iter(own.filter_map(|rule| {
+            let monthly = rule
+                .limit
+                .allowances()
+                .find(|one| one.period() == Some(Window::CalendarMonth))?;
+            Some(rule.charge(
+                counting,
+                customer,
+                monthly,
+                overrides.terms(),
+                0,
+                Duration::ZERO,
+            ))
+        }));
+        counting.read(&reads).await;
+    }
+}
