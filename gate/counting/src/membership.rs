@@ -92,7 +92,8 @@ impl Membership {
         tasks.spawn(tick(hub.clone()));
         tasks.spawn(full_log::run(hub.clone(), settings.max_keys));
         let directory = settings.directory.as_deref();
-        let keeper = directory.map(|directory| Keeper::start(directory, StoreId(me.0), &hub));
+        let keeper =
+            directory.map(|directory| Keeper::start(directory, StoreId(me.0), seed.check(), &hub));
         let links = Links::new(hub.clone(), greeting, settings.timeout);
         if !settings.peers.is_empty() {
             let names = Names::parse(&settings.peers)?;

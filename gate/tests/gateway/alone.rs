@@ -105,6 +105,7 @@ async fn overlapping_reloads_lose_no_count() {
     })
     .await;
     assert_eq!(counted(&gate).await, backend.received().len());
+    assert!(!gate.log().contains("lost the link"), "{}", gate.log());
 }
 
 #[tokio::test]

@@ -357,3 +357,20 @@ async fn a_server_joins_before_the_others_list_it() {
     let servers = [new.start().await, listed.start().await];
     wait_for_partitions(&servers).await;
 }
+
+#[tokio::test]
+async fn only_a_server_that_ends_without_notice_is_logged_as_lost() {
+    let mut servers = linked(prepare(5)).await;
+    for stopped in (2..servers.len()).rev() {
+        stop(&mut servers[stopped..=stopped]).await;
+        wait_for_partitions(&servers[..stopped]).await;
+    }
+    for log in servers.iter().map(Server::log) {
+        assert!(!log.contains("lost the link"), "{log}");
+    }
+    servers[1].signal(Signal::SIGKILL);
+    until("the kill is logged", async || {
+        servers[0].log().contains("lost the link")
+    })
+    .await;
+}

@@ -1,6 +1,9 @@
 //! Counters in a state directory, and the bound of keys.
 
-use std::{fs, path::PathBuf};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
 
 use super::{
     peers::{CUSTOMERS, DAY_S, LIMITS, linked, prepare, spend, stop, use_up},
@@ -51,6 +54,51 @@ async fn a_server_that_returns_alone_has_the_counts_of_all() {
         use_up(&linked(servers).await, 2).await;
     })
     .await;
+}
+
+/// Prepares two services with one directory.
+fn two_services() -> [Server; 2] {
+    let first = with_state(Server::new(LIMITS));
+    let second = Server::new(LIMITS).with("WEIR_STATE_DIR", &first.variables["WEIR_STATE_DIR"]);
+    [first, second.with("WEIR_PEERS_SECRET", "staging")]
+}
+
+/// Starts a service, and waits until it has taken in the files that it finds.
+async fn started(servers: impl IntoIterator<Item = Server>) -> Vec<Server> {
+    let servers = linked(servers).await;
+    logs(&servers[0], "keeping the counters on disk").await;
+    servers
+}
+
+/// Makes a file look like one of an older release: it removes the frames with the length and the label.
+fn remove_label(file: &Path) {
+    let mut bytes = fs::read(file).unwrap();
+    bytes.drain(16..16 + 2 * 25);
+    fs::write(file, bytes).unwrap();
+}
+
+#[tokio::test]
+async fn two_services_in_one_directory_keep_their_counters_also_through_an_upgrade() {
+    for is_upgrade in [false, true] {
+        in_one_window(DAY_S, async || {
+            let mut stopped = Vec::new();
+            for server in two_services() {
+                let mut service = started([server]).await;
+                assert_eq!(spend(&service, 3).await, CUSTOMERS);
+                stop(&mut service).await;
+                stopped.extend(service);
+            }
+            if is_upgrade {
+                files(&stopped[0])
+                    .iter()
+                    .for_each(|file| remove_label(file));
+            }
+            let first = started([stopped.remove(0)]).await;
+            use_up(&started(stopped).await, 2).await;
+            use_up(&first, 2).await;
+        })
+        .await;
+    }
 }
 
 #[tokio::test]

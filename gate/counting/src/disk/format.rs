@@ -7,6 +7,9 @@
 //! The first frame states the length up to which writes have finished, and is overwritten after each write. So a
 //! file that was cut short differs from one whose last write was interrupted. Releases that do not know this frame
 //! read it as a batch without records, and their own files lack it.
+//!
+//! Without a fleet, the second frame is the *label*: the check of the seed, by which a service recognizes its files in a
+//! shared directory. Older releases read it as a batch without records too.
 
 use std::{
     collections::BTreeMap,
@@ -29,6 +32,8 @@ pub(super) const HEADER: &[u8] = b"weir counters 1\n";
 const MARKER: [u8; 4] = *b"\xf7\xe1\x1e\xc0";
 /// The size of a frame's marker, length and checksum.
 const FRAME_HEAD_BYTES: u64 = 16;
+/// The size of a file's beginning, within which its label ends.
+const LABELLED_START_BYTES: usize = 128;
 
 /// A file that may lack marks on which requests were admitted.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
@@ -59,10 +64,17 @@ pub(super) struct Content {
 pub(super) fn write_file(
     mut file: &File,
     batches: impl Iterator<Item = Vec<Record>>,
+    label: Option<u64>,
     table: Option<&Table>,
     unix: Duration,
 ) -> io::Result<u64> {
-    file.write_all(&[start(0), frame(&[], table, unix)].concat())?;
+    let label = label.map(|check| {
+        frame_of(&Batch {
+            seed_check: Some(check),
+            ..Batch::default()
+        })
+    });
+    file.write_all(&[start(0), label.unwrap_or_default(), frame(&[], table, unix)].concat())?;
     for records in batches.filter(|records| !records.is_empty()) {
         file.write_all(&frame(&records, None, unix))?;
     }
@@ -85,6 +97,7 @@ pub(super) fn frame(records: &[Record], table: Option<&Table>, unix: Duration) -
         unix_ns: nanos_of(unix),
         records: encode_records(records),
         length: None,
+        seed_check: None,
         table: table.map(Into::into),
     })
 }
@@ -94,6 +107,15 @@ fn frame_of(batch: &Batch) -> Vec<u8> {
     // The bound of keys keeps a batch far below 4 GiB.
     let length = (content.len() as u32).to_le_bytes();
     [&MARKER, &length, checksum(&content).as_slice(), &content].concat()
+}
+
+/// Returns the label of a file. It skips the first frame, which the file's server may be overwriting.
+pub(super) fn label(file: impl Read) -> io::Result<Option<u64>> {
+    let mut bytes = Vec::with_capacity(LABELLED_START_BYTES);
+    file.take(LABELLED_START_BYTES as u64)
+        .read_to_end(&mut bytes)?;
+    let second = bytes.get(start(0).len()..).and_then(frame_content);
+    Ok(second.and_then(|frame| Batch::decode(frame).ok()?.seed_check))
 }
 
 /// Reads a file as of the time `unix`.

@@ -3,6 +3,8 @@
 //! Each process writes its counters and copies to a file of its own. It takes in the files of processes that have
 //! ended, and deletes them once its own file has their counters. A long file is replaced in the same way, a few
 //! partitions at a time, so that no second set of all counters is ever in memory.
+//!
+//! Services with other secrets may share the directory. Their files have another label, and are left alone.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,7 +28,8 @@ use weir_model::partition::StoreId;
 
 use super::{
     format,
-    store::{Store, identities, open_locked, path_of},
+    store::{Store, identities, label_of, open_locked, path_of},
+    unlabelled::Unlabelled,
 };
 use crate::peers::hub::{Hub, now};
 
@@ -46,12 +49,15 @@ pub(crate) struct Keeper {
 /// Invariant: the files here and the engine's changed keys together have every counter, unless a write has failed.
 struct Files {
     directory: PathBuf,
+    /// The label of this service's files.
+    label: u64,
     store: Store,
     /// The partitions whose unchanged counters `store` lacks.
     backlog: Vec<Partition>,
     /// This process's last file, and the locked files of ended processes, until `store` has their counters.
     replaced: Option<Store>,
     absorbed: Vec<(PathBuf, File)>,
+    unlabelled: Unlabelled,
     /// The files that the log has named as unreadable.
     unreadable: BTreeSet<StoreId>,
     is_failing: Arc<AtomicBool>,
@@ -59,17 +65,20 @@ struct Files {
 
 impl Keeper {
     /// Gives the counters of ended processes to the engine, and starts the thread.
-    pub(crate) fn start(directory: &Path, id: StoreId, hub: &Arc<Hub>) -> Self {
+    pub(crate) fn start(directory: &Path, id: StoreId, label: u64, hub: &Arc<Hub>) -> Self {
         let is_failing = Arc::<AtomicBool>::default();
         let mut files = Files {
             directory: directory.to_owned(),
-            store: Store::new(directory, id),
+            label,
+            store: Store::new(directory, id, Some(label)),
             backlog: Partition::all().collect(),
             replaced: None,
             absorbed: Vec::new(),
+            unlabelled: Unlabelled::new(directory, label),
             unreadable: BTreeSet::new(),
             is_failing: is_failing.clone(),
         };
+        files.log_other_services();
         files.absorb(hub);
         let (finish, finishing) = mpsc::sync_channel(1);
         let hub = Arc::downgrade(hub);
@@ -111,14 +120,25 @@ impl Files {
         }
     }
 
-    /// Raises the engine's counters to those in the files that no process has locked.
+    /// Names the files of other services, since a change of the secret leaves one behind.
+    fn log_other_services(&self) {
+        for id in identities(&self.directory).unwrap_or_default() {
+            let path = path_of(&self.directory, id);
+            if matches!(label_of(&path), Ok(Some(label)) if label != self.label) {
+                info!(file = %path.display(), "ignoring counters that were written with another WEIR_PEERS_SECRET");
+            }
+        }
+    }
+
+    /// Raises the engine's counters to those in this service's files that no process has locked.
     fn absorb(&mut self, hub: &Hub) {
         let mut others = identities(&self.directory).unwrap_or_default();
         others.retain(|&id| id != self.store.id);
         self.unreadable.retain(|id| others.contains(id));
+        self.unlabelled.retain(&others);
         for id in others {
             let path = path_of(&self.directory, id);
-            if let Err(error) = self.absorb_file(&path, hub)
+            if let Err(error) = self.absorb_file(id, &path, hub)
                 && self.unreadable.insert(id)
             {
                 warn!(file = %path.display(), %error, "cannot read earlier counters; counting without them, and trying again");
@@ -126,10 +146,18 @@ impl Files {
         }
     }
 
-    fn absorb_file(&mut self, path: &Path, hub: &Hub) -> io::Result<()> {
+    fn absorb_file(&mut self, id: StoreId, path: &Path, hub: &Hub) -> io::Result<()> {
+        let label = label_of(path)?;
+        if label.map_or_else(|| self.unlabelled.is_read(id), |label| label != self.label) {
+            return Ok(());
+        }
         let Some(file) = open_locked(path)? else {
             return Ok(());
         };
+        if label.is_none() {
+            // Its process has ended, and another service may need it at the same time.
+            file.unlock()?;
+        }
         let unix = now().unix;
         let mut latest = BTreeMap::new();
         let content = format::scan(BufReader::new(&file), unix, |record| {
@@ -138,6 +166,16 @@ impl Files {
                 false => latest.insert(record.key, record.counter),
             };
         })?;
+        if content.table.is_some() {
+            self.unlabelled.skip(id);
+            return Ok(());
+        }
+        // A file without counters is of no use to another service.
+        if label.is_some() || latest.is_empty() && file.try_lock().is_ok() {
+            self.absorbed.push((path.to_owned(), file));
+        } else {
+            self.unlabelled.add(id);
+        }
         // The engine's trees grow into the memory that this one frees.
         let mut counters = latest.into_iter();
         while counters.len() > 0 {
@@ -148,7 +186,6 @@ impl Files {
         if let Some(damage) = content.damage {
             warn!(file = %path.display(), "using only a part of the counters: {damage}");
         }
-        self.absorbed.push((path.to_owned(), file));
         Ok(())
     }
 
@@ -193,6 +230,7 @@ impl Files {
         // A file that cannot be deleted stays locked, so that it is not taken in again.
         self.absorbed
             .retain(|(path, _)| fs::remove_file(path).is_err() && path.exists());
+        self.unlabelled.confirm();
         if let Some(replaced) = self.replaced.take() {
             let _ = fs::remove_file(replaced.path());
         }
@@ -202,7 +240,11 @@ impl Files {
     /// Begins a file that will replace the present one, unless that is still incomplete.
     fn start_next_file(&mut self) {
         if self.backlog.is_empty() {
-            let next = Store::new(&self.directory, StoreId(self.store.id.0.wrapping_add(1)));
+            let next = Store::new(
+                &self.directory,
+                StoreId(self.store.id.0.wrapping_add(1)),
+                Some(self.label),
+            );
             self.replaced = Some(mem::replace(&mut self.store, next));
             self.backlog = Partition::all().collect();
         }

@@ -6,4 +6,5 @@ pub(crate) mod orphans;
 pub(crate) mod store;
 #[cfg(test)]
 mod tests;
+mod unlabelled;
 pub(crate) mod writer;

@@ -13,7 +13,7 @@ use tracing::debug;
 use weir_gate_core::{Partition, Record};
 use weir_model::partition::{StoreId, Table};
 
-use super::store::{identities, open_locked, path_of, read_intact};
+use super::store::{identities_in_fleet, open_locked, path_of, read_intact};
 use crate::peers::hub::{Hub, now};
 
 /// The time between two looks at the directory.
@@ -27,7 +27,7 @@ pub(crate) async fn follow(directory: PathBuf, own: StoreId, hub: Arc<Hub>) {
         sleep(PERIOD).await;
         let (directory, hub) = (directory.clone(), hub.clone());
         let visit_all = move || {
-            let others = identities(&directory).unwrap_or_default();
+            let others = identities_in_fleet(&directory).unwrap_or_default();
             for store in others.into_iter().filter(|&store| store != own) {
                 if let Err(error) = visit(&path_of(&directory, store), store, &hub) {
                     debug!(%error, "cannot read the counters of an earlier gate");
@@ -42,7 +42,7 @@ pub(crate) async fn follow(directory: PathBuf, own: StoreId, hub: Arc<Hub>) {
 /// that gate's file. Otherwise it stays, since it has the seed of the keys.
 pub(crate) fn delete_if_replaced(file: &Path) -> io::Result<()> {
     let directory = file.parent().ok_or(io::ErrorKind::NotFound)?;
-    for store in identities(directory)? {
+    for store in identities_in_fleet(directory)? {
         let other = path_of(directory, store);
         if other != file && open_locked(&other)?.is_none() {
             return fs::remove_file(file);

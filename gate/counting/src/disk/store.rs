@@ -39,6 +39,8 @@ pub(crate) struct Store {
     table: Option<Arc<Table>>,
     is_table_written: bool,
     directory: PathBuf,
+    /// The label of the file; `None` in a fleet.
+    label: Option<u64>,
     /// The locked file; `None` until the first write creates it.
     file: Option<File>,
     length: u64,
@@ -52,7 +54,7 @@ pub(crate) struct Store {
 
 impl Store {
     /// Returns an empty store. The first write creates its file.
-    pub(super) fn new(directory: &Path, id: StoreId) -> Self {
+    pub(super) fn new(directory: &Path, id: StoreId, label: Option<u64>) -> Self {
         durable::remove_leftovers(directory);
         Self {
             id,
@@ -60,6 +62,7 @@ impl Store {
             table: None,
             is_table_written: true,
             directory: directory.to_owned(),
+            label,
             file: None,
             length: OUTDATED,
             compacted_length: 0,
@@ -71,7 +74,7 @@ impl Store {
     /// Opens the newest intact file that no other gate has locked, and returns its records. Without one the store
     /// is empty and has the identity `fresh`.
     pub(crate) fn open(directory: &Path, fresh: StoreId, unix: Duration) -> (Self, Vec<Record>) {
-        let mut store = Self::new(directory, fresh);
+        let mut store = Self::new(directory, fresh, None);
         let records = store.adopt_newest(unix).unwrap_or_else(|error| {
             store.unreadable = Some(format!(
                 "{error}, at the start; restart the gate after the repair"
@@ -83,7 +86,7 @@ impl Store {
     }
 
     fn adopt_newest(&mut self, unix: Duration) -> io::Result<Vec<Record>> {
-        for id in identities(&self.directory)? {
+        for id in identities_in_fleet(&self.directory)? {
             let path = path_of(&self.directory, id);
             let Some(file) = open_locked(&path)? else {
                 continue;
@@ -251,6 +254,7 @@ impl Store {
         fs::create_dir_all(&self.directory)?;
         self.length = OUTDATED;
         let table = self.table.clone();
+        let label = self.label;
         let mut locked = None;
         let mut length = 0;
         let replaced = durable::replace_by(&self.path(), |file| {
@@ -260,7 +264,7 @@ impl Store {
                 records.extend(self.live_marks(partition, unix));
                 records
             });
-            length = format::write_file(file, batches, table.as_deref(), unix)?;
+            length = format::write_file(file, batches, label, table.as_deref(), unix)?;
             Ok(())
         });
         // The new file has the name also if only the sync of the directory has failed.
@@ -312,6 +316,21 @@ pub(super) fn identities(directory: &Path) -> io::Result<Vec<StoreId>> {
         .collect();
     found.sort_unstable();
     Ok(found.into_iter().rev().map(|(_, id)| id).collect())
+}
+
+/// Returns the same without the files of services that are in no fleet.
+pub(super) fn identities_in_fleet(directory: &Path) -> io::Result<Vec<StoreId>> {
+    let mut all = identities(directory)?;
+    all.retain(|&id| !matches!(label_of(&path_of(directory, id)), Ok(Some(_))));
+    Ok(all)
+}
+
+/// Returns the label of a file. It takes no lock, which would hide the file from a server that starts at this moment.
+pub(super) fn label_of(path: &Path) -> io::Result<Option<u64>> {
+    match File::open(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        opened => format::label(opened?),
+    }
 }
 
 /// Opens and locks a file; `None` if another gate has it.

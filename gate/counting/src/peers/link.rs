@@ -23,7 +23,7 @@ use weir_model::{NodeId, partition::Gate};
 use weir_proto::{
     MAX_MESSAGE_BYTES,
     gate::v1::{
-        Frame, Hello,
+        Frame, Hello, Phase,
         frame::Kind,
         peers_client::PeersClient,
         peers_server::{Peers, PeersServer},
@@ -82,6 +82,14 @@ struct Way {
     /// The address of the other end, for the log.
     address: Option<SocketAddr>,
     is_tunnelled: bool,
+}
+
+/// The end of a link that neither server has closed in good order, with its reason.
+enum Loss {
+    /// The connection has ended.
+    Broken(String),
+    /// The other server was silent, or sent a malformed message.
+    Abandoned(String),
 }
 
 /// Opens and accepts links.
@@ -330,21 +338,33 @@ impl Links {
         } else {
             info!(address, "linked to a server");
         }
+        let mut is_leaving = false;
         let ended = self
-            .receive(link, tokio_stream::iter(first).chain(inbound))
+            .receive(
+                link,
+                tokio_stream::iter(first).chain(inbound),
+                &mut is_leaving,
+            )
             .await;
         self.hub.unlink(link);
+        // A process that exits breaks its connections, often before it has closed their streams.
         match ended {
+            Err(Loss::Broken(_)) if self.hub.with_engine(|engine, now| engine.has_left(now)) => {}
+            Err(Loss::Broken(_)) if is_leaving => info!(address, "a server has stopped"),
+            Err(Loss::Broken(reason) | Loss::Abandoned(reason)) => {
+                warn!(address, reason, "lost the link to a server")
+            }
             Ok(()) => info!(address, "a server has closed its link"),
-            Err(reason) => warn!(address, reason, "lost the link to a server"),
         }
     }
 
+    /// Passes frames on until the link ends. It sets `is_leaving` when the other server announces its stop.
     async fn receive(
         &self,
         link: LinkId,
         mut inbound: impl futures::Stream<Item = Result<Frame, Status>> + Unpin,
-    ) -> Result<(), String> {
+        is_leaving: &mut bool,
+    ) -> Result<(), Loss> {
         let mut checks = interval(self.max_silence / SILENCE_CHECKS);
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut silent_checks = 0;
@@ -352,7 +372,7 @@ impl Links {
             tokio::select! {
                 biased;
                 frame = inbound.next() => {
-                    let Some(frame) = frame.transpose().map_err(|status| reason(&status))? else {
+                    let Some(frame) = frame.transpose().map_err(|status| Loss::Broken(reason(&status)))? else {
                         return Ok(());
                     };
                     silent_checks = 0;
@@ -361,9 +381,10 @@ impl Links {
                         Some(Kind::Members(list)) => self.hub.receive_members(link, list),
                         _ => {
                             if let Some(Kind::Status(status)) = &frame.kind {
+                                *is_leaving = status.phase() == Phase::Leaving;
                                 self.hub.receive_status(link, status);
                             }
-                            let message = wire::decode(frame).map_err(|error| error.to_string())?;
+                            let message = wire::decode(frame).map_err(|error| Loss::Abandoned(error.to_string()))?;
                             if message.is_some_and(|message| !self.hub.receive(link, message)) {
                                 return Ok(());
                             }
@@ -373,7 +394,10 @@ impl Links {
                 _ = checks.tick() => silent_checks += 1,
             }
         }
-        Err(format!("no message for {:?}", self.max_silence))
+        Err(Loss::Abandoned(format!(
+            "no message for {:?}",
+            self.max_silence
+        )))
     }
 }
 
