@@ -8,6 +8,7 @@ use clap::{
     error::ErrorKind,
 };
 use tonic::codegen::http::{HeaderName, HeaderValue, Uri};
+use weir_language::requests::is_application_name;
 
 use crate::source::Source;
 
@@ -50,8 +51,7 @@ pub(crate) struct Explain {
 #[derive(Clone, Debug)]
 enum Subject {
     Source(IpAddr),
-    Method(String),
-    /// The name of an action. Before a URL, a name such as `post` is a method.
+    /// The name of an action. Before a URL, a name such as `post` or `PURGE` is a method.
     Name(String),
 }
 
@@ -86,8 +86,7 @@ impl Explain {
                     }),
                 }
             }
-            (Subject::Method(method), [text]) => request(method, text),
-            (Subject::Name(method), [text]) if is_common_method(method) => request(method, text),
+            (Subject::Name(method), [text]) if is_method(method) => request(method, text),
             _ => Err(FORMS.to_owned()),
         }
     }
@@ -140,24 +139,23 @@ impl<T: Clone + Send + Sync + 'static> TypedValueParser for Confidential<T> {
 }
 
 fn subject(text: &str) -> Result<Subject, String> {
-    let consists_of = |is_allowed: fn(u8) -> bool| !text.is_empty() && text.bytes().all(is_allowed);
-    if consists_of(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-')) {
+    if is_application_name(text) {
         Ok(Subject::Name(text.to_owned()))
-    } else if consists_of(|byte| byte.is_ascii_uppercase()) || is_common_method(text) {
-        Ok(Subject::Method(text.to_owned()))
     } else if text.contains("://") {
         Err("a request begins with its method: put GET before the URL".to_owned())
     } else if text.contains(['.', ':']) {
         address(text).map(Subject::Source)
     } else {
-        Err("expected an IPv4 or IPv6 address, a method, or the name of an action, which has only a-z, 0-9 and -".to_owned())
+        Err("expected an IPv4 or IPv6 address, a method, or the name of an action, which has only letters, digits, -, _ and .".to_owned())
     }
 }
 
-fn is_common_method(text: &str) -> bool {
-    COMMON_METHODS
-        .iter()
-        .any(|method| method.eq_ignore_ascii_case(text))
+/// Returns true if a word is a method when a URL follows it.
+pub(crate) fn is_method(text: &str) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_uppercase())
+        || COMMON_METHODS
+            .iter()
+            .any(|method| method.eq_ignore_ascii_case(text))
 }
 
 /// Returns true for `FIELD=VALUE`, and false for a URL with a query.

@@ -20,10 +20,10 @@ use weir_proto::{
     },
 };
 
-use super::{WRONG_USAGE, ask_requests, explain as packets, with_runtime};
+use super::{WRONG_USAGE, ask_requests, explain as packets, key, with_runtime};
 use crate::{
     address::Address,
-    cli::{Cli, Explain, Explained},
+    cli::{Cli, Explain, Explained, is_method},
     client::{self, ClientError, gate_without_node},
 };
 
@@ -85,6 +85,20 @@ pub(super) fn explain(cli: &Cli, arguments: &Explain) -> anyhow::Result<ExitCode
 
 /// Explains a call. A word that names no action is wrong usage, since it may as well be a mistyped address.
 fn explain_call(cli: &Cli, action: &str, fields: Vec<String>) -> anyhow::Result<ExitCode> {
+    // The messages below would repeat the key.
+    if key::is_generated(action) {
+        eprintln!(
+            "weir: this is an API key; pass it in a request, as in `weir explain GET URL -H \"x-api-key: $KEY\"`"
+        );
+        return Ok(ExitCode::from(WRONG_USAGE));
+    }
+    let hint = match fields.is_empty() {
+        true if is_method(action) => "\nA request needs a URL after its method.",
+        true if action.contains('.') => {
+            "\nA source of packets is an IPv4 or IPv6 address, not the name of a host."
+        }
+        _ => "",
+    };
     let question = CallQuestion {
         action: action.to_owned(),
         fields,
@@ -102,7 +116,7 @@ fn explain_call(cli: &Cli, action: &str, fields: Vec<String>) -> anyhow::Result<
         }
         _ => return Err(error.context(context)),
     };
-    eprintln!("weir: {context}: {cause}");
+    eprintln!("weir: {context}: {cause}{hint}");
     Ok(ExitCode::from(WRONG_USAGE))
 }
 

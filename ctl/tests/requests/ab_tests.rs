@@ -17,7 +17,7 @@ const FILE: &str = "version = 1\n\
     decide = { metric = 'purchase', least = '5%' }\n\
     guard = [{ metric = 'errors', worse_by = '0.2%' }]\n";
 
-type Weir<'w> = &'w dyn Fn(&[&str]) -> Command;
+pub(super) type Weir<'w> = &'w dyn Fn(&[&str]) -> Command;
 
 /// Returns the users of an arm.
 fn users(arm: u16) -> impl Iterator<Item = String> {
@@ -27,7 +27,7 @@ fn users(arm: u16) -> impl Iterator<Item = String> {
 }
 
 /// Returns the checkout that the shop gets for a user who claims another one.
-fn checkout(gate: &Gate, user: &str) -> String {
+pub(super) fn checkout(gate: &Gate, user: &str) -> String {
     let headers = format!("cookie: uid={user}\r\nx-checkout: forged\r\n");
     Connection::open(gate.proxy, DEADLINE)
         .unwrap()
@@ -36,7 +36,7 @@ fn checkout(gate: &Gate, user: &str) -> String {
         .body
 }
 
-fn shown(weir: Weir<'_>) -> Value {
+pub(super) fn shown(weir: Weir<'_>) -> Value {
     Ran::of(&mut weir(&["experiment", "checkout-1", "--json"]))
         .output
         .parse()
@@ -250,6 +250,9 @@ fn results_are_stored_again_after_their_directory_was_deleted() {
     gate.restart();
     wait_until("the results are stored", || {
         gate.path("state/alone/experiments/results").exists()
+    });
+    wait_until("the loss is logged", || {
+        gate.process.log().contains("the stored counts are missing")
     });
 }
 

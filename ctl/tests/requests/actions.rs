@@ -85,7 +85,11 @@ fn a_gate_without_a_node_explains_calls_and_lists_actions() {
         ("sms", 1, r#""phone" is missing"#),
         ("sms phone=1 colour=red", 1, "unknown field"),
         ("sms phone +1555", 2, "FIELD=VALUE"),
-        ("send_sms", 2, "the name of an action"),
+        ("_sms", 2, "the name of an action"),
+        ("SMS phone=1", 2, r#"did you mean "sms"?"#),
+        ("GET", 2, "needs a URL"),
+        ("example.net", 2, "not the name of a host"),
+        ("192.0.2", 2, "expected an IPv4 or IPv6 address"),
         ("export --customer acme", 2, "customer=acme"),
         ("192.0.2.1 --client 192.0.2.2", 2, "a method and a URL"),
     ] {
@@ -101,6 +105,33 @@ fn a_gate_without_a_node_explains_calls_and_lists_actions() {
     for verdict in ["allowed", "refused", "invalid"] {
         assert_eq!(sms[verdict]["total"], 1, "{sms}");
     }
+}
+
+#[test]
+fn names_with_capitals_underscores_and_dots_are_actions_of_their_own() {
+    let names = ["send_sms", "Send_SMS", "billing.export", "POST", "PURGE"];
+    let actions = names
+        .map(|name| format!("{{ name = '{name}' }}"))
+        .join(", ");
+    let gate = gate_alone(&format!(
+        "version = 2\nroute = [{{ name = 'page', path = '/', respond.status = 200 }}]\naction = [{actions}]\n\
+         limit = [{{ name = 'users', actions = {names:?}, per = ['user', 'route'], rate = '1 requests/day' }}]"
+    ));
+    for name in names {
+        let call = format!("{name} user=ada");
+        let explain = || ask(&gate, &format!("explain {call} --json"));
+        wait_until("the gate explains calls", || explain().code == Some(0));
+        assert_eq!(explain().json()["action"], name);
+        assert_eq!(
+            [(); 2].map(|()| take(&gate, &call)),
+            [true, false],
+            "{name}"
+        );
+        ask(&gate, &format!("limits reset users ada,{name}")).text();
+        assert!(take(&gate, &call), "{name}");
+    }
+    ask(&gate, "limits").expect(0, &names);
+    ask(&gate, "explain PURGE http://a/?b=c").expect(0, &["route     page"]);
 }
 
 #[test]

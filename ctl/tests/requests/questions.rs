@@ -148,6 +148,7 @@ fn a_gate_without_a_node_answers_its_user() {
     for words in [
         "limits reset customer ",
         "explain GET http://a/ -H ",
+        "explain ",
         "explain GET a/?key=",
         "explain http://a/?key=",
     ] {

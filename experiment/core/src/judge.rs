@@ -200,6 +200,17 @@ impl Judge {
         }
     }
 
+    /// Describes a last look, `passed` after the one before, at an experiment that was ended from outside. The judge stays
+    /// as it is, so that this look can be repeated with counts that arrive late.
+    #[must_use]
+    pub fn last_report(&self, passed: Duration) -> Report {
+        let mut last = self.clone();
+        last.look(passed);
+        // The look before may have been a moment ago, so its units need not have rows yet.
+        last.units_at_looks = self.units_at_looks;
+        last.report()
+    }
+
     /// Returns false if the sizes of the remaining arms contradict the plan.
     fn fits_plan(&self) -> bool {
         let arms = self
@@ -345,7 +356,7 @@ impl Judge {
             history: track.history.clone(),
             ..Row::of(question.metric, &self.experiment)
         });
-        let mut rows: Vec<_> = judged.collect();
+        let mut rows: Vec<_> = judged.map(Row::without_lost_effect).collect();
         let decision = tracks()
             .next()
             .and_then(|(question, _)| Some((question, self.compare(question)?.estimate?)));

@@ -4,7 +4,7 @@
 
 use alloc::{string::String, vec::Vec};
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use weir_model::experiment::{Experiment, Metric};
 
 use crate::rows::Users;
@@ -52,10 +52,17 @@ pub struct ArmReport {
     /// The smallest difference that the planned length finds in four of five experiments.
     pub detectable: Option<f64>,
     /// The metric that decides, the guards, and then the other metrics that have counts.
+    #[serde(deserialize_with = "stored_rows")]
     pub rows: Vec<Row>,
     /// The time after which a guard stopped it. All its results are then of that time.
     #[serde(default)]
     pub stopped_after_s: Option<u64>,
+}
+
+/// Reads the rows of a report, which older releases stored with lost effects.
+fn stored_rows<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Row>, D::Error> {
+    let rows = Vec::<Row>::deserialize(deserializer)?;
+    Ok(rows.into_iter().map(Row::without_lost_effect).collect())
 }
 
 impl ArmReport {
@@ -93,7 +100,7 @@ pub struct Row {
     pub role: Role,
     /// Its value in the first arm and in this one; `None` without counts.
     pub values: Option<[f64; 2]>,
-    /// The difference; `None` in the warm-up, and with too few units.
+    /// The difference; `None` in the warm-up, without `values`, and with too few units.
     pub effect: Option<Effect>,
     /// True if any look has proved a difference; for a guard, if it has stopped the arm. For a metric
     /// that is only shown: if it stands out at this look, corrected for their number.
@@ -137,6 +144,15 @@ impl Row {
             },
             None => Self::shown(Measure::Share(metric)),
         }
+    }
+
+    /// Removes an effect without values. It is from an earlier look, at users whose rows are lost.
+    pub(crate) const fn without_lost_effect(mut self) -> Self {
+        if self.values.is_none() {
+            self.effect = None;
+            self.is_clear = false;
+        }
+        self
     }
 
     /// Returns the smallest and the largest effect that the metric can have.

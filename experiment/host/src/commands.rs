@@ -15,7 +15,8 @@ use weir_language::{
     experiment::{self, Documents, no_such},
 };
 use weir_model::experiment::{
-    End, Experiment, ExperimentId, FLAGS_LEVEL, Phase, Record, Seeds, Start, Summary, Unit,
+    End, Experiment, ExperimentId, FLAGS_LEVEL, ListedUsers, Listing, Phase, Record, Seeds, Start,
+    Summary, USERS_LEVEL, Unit, user_identity,
 };
 use weir_proto::admin::v1;
 use weir_system::{random_number, unix_time};
@@ -51,10 +52,10 @@ pub fn definition(
 /// Describes what a host below the language level of an experiment cannot do.
 #[must_use]
 pub const fn ability_of(level: u32) -> &'static str {
-    if level < FLAGS_LEVEL {
-        "run experiments"
-    } else {
-        "run experiments with flags, metrics or arms that end alone"
+    match level {
+        ..FLAGS_LEVEL => "run experiments",
+        FLAGS_LEVEL..USERS_LEVEL => "run experiments with flags, metrics or arms that end alone",
+        USERS_LEVEL.. => "run experiments with `users` or a decoded cookie",
     }
 }
 
@@ -128,10 +129,10 @@ fn position(experiment: &Experiment, arm: Option<&str>) -> Result<usize, Status>
     }
 }
 
-/// Returns the arm of a unit, and its slots.
-pub fn find_arm(record: &Record, unit: &str) -> Result<v1::FindArmReply, Status> {
+/// Returns the arm of a unit in the experiment with a name, and its slots.
+pub fn find_arm(records: &[Record], name: &str, unit: &str) -> Result<v1::FindArmReply, Status> {
+    let record = find(records, name)?;
     let experiment = &record.experiment;
-    let name = &experiment.name;
     let assignment = &record.assignment;
     let slots = match experiment.unit {
         Unit::Source => assignment.address_slots(unit.trim().parse::<IpAddr>().map_err(|_| {
@@ -139,15 +140,24 @@ pub fn find_arm(record: &Record, unit: &str) -> Result<v1::FindArmReply, Status>
                 "the units of {name} are sources, and {unit:?} is not an IPv4 or IPv6 address"
             ))
         })?),
-        _ => assignment.text_slots(unit),
+        _ => assignment.text_slots(&String::from_utf8_lossy(
+            &experiment.canonical_user(unit.as_bytes()),
+        )),
     };
-    let position = assignment.arm_at(slots);
+    let listed = ListedUsers::new(experiment, records);
+    let listing = user_identity(experiment, unit).and_then(|user| listed.find(&user));
+    let position = match listing {
+        Some(Listing::Arm(arm)) => Some(arm),
+        Some(Listing::Neighbour) => None,
+        None => assignment.arm_at(slots),
+    };
     let arm = position.and_then(|arm| experiment.arms.get(arm));
     Ok(v1::FindArmReply {
         arm: arm.map(|arm| arm.name.clone()),
         slot: slots[1].into(),
         layer_slot: experiment.layer.as_ref().map(|_| slots[0].into()),
         is_stopped: position.is_some_and(|arm| record.stopped.contains(&arm)),
+        is_listed: listing.is_some(),
     })
 }
 

@@ -6,7 +6,7 @@ use std::{
 };
 
 use weir_experiment::{Tally, TallyKey};
-use weir_model::experiment::MAX_LIVE;
+use weir_model::experiment::{ExperimentId, MAX_LIVE};
 
 /// Maximum number of tallies that wait. Those of further experiments or stages are dropped.
 const MAX_PENDING: usize = 4 * MAX_LIVE;
@@ -30,6 +30,13 @@ impl PendingTallies {
     #[must_use]
     pub fn take(&self) -> BTreeMap<TallyKey, Tally> {
         std::mem::take(&mut self.lock())
+    }
+
+    /// Removes the sums of the experiments whose identities pass a test, and returns them.
+    pub(crate) fn take_if(&self, test: impl Fn(ExperimentId) -> bool) -> Vec<(TallyKey, Tally)> {
+        self.lock()
+            .extract_if(.., |key, _| test(ExperimentId(key.experiment)))
+            .collect()
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<TallyKey, Tally>> {

@@ -75,10 +75,15 @@ impl RowFiles {
         Some(file.clone())
     }
 
-    /// Returns the copy of the experiment with an identity, as [`Self::of`] does.
+    /// Returns the copy of the experiment with an identity, as [`Self::of`] does. One that has just finished still
+    /// has its copy for its last events, until [`Self::keep_live`] deletes it.
     #[must_use]
     pub fn find(&self, records: &[Record], id: u64) -> Option<RowFile> {
-        self.of(records.iter().find(|record| record.id.0 == id)?)
+        let record = records.iter().find(|record| record.id.0 == id)?;
+        self.of(record).or_else(|| {
+            let open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+            open.get(&record.id).cloned()
+        })
     }
 
     /// Deletes the copies of experiments that have finished.

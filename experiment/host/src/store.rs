@@ -79,10 +79,14 @@ pub(crate) async fn store_report(
     store.store_result(id, ResultPart::Report, json).await
 }
 
-/// Returns the judge that was stored last, or else a new one.
-pub(crate) async fn judge(store: &impl Store, record: &Record) -> Result<Judge, Status> {
+/// Returns the judge that was stored last, or else a new one. `is_new` says that the experiment cannot have results yet.
+pub(crate) async fn judge(
+    store: &impl Store,
+    record: &Record,
+    is_new: bool,
+) -> Result<Judge, Status> {
     let Some(data) = store.result(record.id, ResultPart::Counts).await? else {
-        if store.result(record.id, ResultPart::Report).await?.is_some() {
+        if !is_new || store.result(record.id, ResultPart::Report).await?.is_some() {
             warn!(
                 experiment = record.experiment.name,
                 "the stored counts are missing; counting from zero"

@@ -10,6 +10,7 @@ use weir_fields::{
 };
 use weir_gate_core::crowding;
 use weir_model::{
+    cookie,
     prefix::Prefix,
     requests::{Per, RequestFacts, RequestLimit, Route, Spelling, Terms},
 };
@@ -61,10 +62,9 @@ impl<'a> Head<'a> {
     fn value(self, part: &Per) -> Result<Option<Cow<'a, [u8]>>, Repeated> {
         match part {
             Per::Header(name) => sole(self.lines(name).map(|line| line.trim_ascii().into())),
-            Per::Cookie(name) => sole(
-                cookies_read_as(self.headers, name)
-                    .map(|value| percent_decode(&unescaped(value)).collect()),
-            ),
+            Per::Cookie(name) => {
+                sole(cookies_read_as(self.headers, name).map(|value| cookie::decoded(value).into()))
+            }
             Per::Query(name) => sole(parameters_read_as(self.uri, name).map(|value| {
                 let blank_for_plus = |byte| if byte == b'+' { b' ' } else { byte };
                 percent_decode(value).map(blank_for_plus).collect()
@@ -80,27 +80,6 @@ impl<'a> Head<'a> {
             .iter()
             .filter(move |(sent, _)| is_alike(sent.as_str(), name));
         lines.map(|(_, value)| value.as_bytes())
-    }
-}
-
-/// Resolves the escapes that Python's servers accept in a cookie, such as `\141` and `\a` for `a`.
-fn unescaped(mut rest: &[u8]) -> Vec<u8> {
-    let mut value = Vec::with_capacity(rest.len());
-    loop {
-        let (byte, length) = match *rest {
-            [
-                b'\\',
-                high @ b'0'..=b'3',
-                middle @ b'0'..=b'7',
-                low @ b'0'..=b'7',
-                ..,
-            ] => ((high & 7) << 6 | (middle & 7) << 3 | low & 7, 4),
-            [b'\\', byte, ..] => (byte, 2),
-            [byte, ..] => (byte, 1),
-            [] => return value,
-        };
-        value.push(byte);
-        rest = &rest[length..];
     }
 }
 

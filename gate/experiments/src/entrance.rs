@@ -48,17 +48,14 @@ impl Entrance {
 
     /// Returns the place of a request; `None` if it lacks the unit, or its unit takes no part.
     pub fn assign(&self, request: &impl RequestFacts, headers: &HeaderMap) -> Option<Assigned> {
-        let Live {
-            record, assignment, ..
-        } = &*self.live;
-        let value = match &record.experiment.unit {
-            Unit::Source => return assignment.assign_address(request.address()),
+        let value = match &self.live.record.experiment.unit {
+            Unit::Source => return self.live.assign_address(request.address()),
             Unit::Key => {
                 let key = self
                     .keyed_like
                     .as_ref()
                     .map(|limit| limit.key_of_parts(request));
-                return assignment.assign_text(&key.unwrap_or_default());
+                return self.live.assign_bytes(key.unwrap_or_default().as_bytes());
             }
             Unit::Id => return None,
             Unit::Header(name) => headers.get(name)?.as_bytes(),

@@ -2,13 +2,15 @@
 
 use std::{
     mem,
+    net::IpAddr,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Instant,
 };
 
 use weir_experiment::{Counter, Outcome, Tally, TallyKey};
 use weir_model::experiment::{
-    Assigned, Assignment, MAX_ARMS, MAX_LIVE, MAX_OWN_METRICS, Phase, Record, Salts, Unit,
+    Assigned, Assignment, ListedUsers, Listing, MAX_ARMS, MAX_LIVE, MAX_OWN_METRICS, Phase, Record,
+    Salts, Unit,
 };
 
 use crate::{failures::RecentFailures, users::UserEvents};
@@ -18,7 +20,8 @@ pub struct Live {
     /// The stored definition and phase.
     pub record: Record,
     /// The record's assignment without its stopped arms.
-    pub assignment: Assignment,
+    assignment: Assignment,
+    listed: ListedUsers,
     salts: Salts,
     /// `None` without metrics of the application.
     pub(crate) users: Option<Arc<UserEvents>>,
@@ -39,22 +42,24 @@ impl Live {
             let earlier = before
                 .iter()
                 .find(|one| one.record.id == record.id && one.record.stage() == record.stage());
+            let listed = ListedUsers::new(&record.experiment, records);
             match earlier {
-                Some(same) if same.record == *record => same.clone(),
+                Some(same) if same.record == *record && same.listed == listed => same.clone(),
                 Some(earlier) => Arc::new(Self {
                     users: earlier.users.clone(),
                     tally: earlier.tally.clone(),
-                    ..Self::new(record.clone())
+                    ..Self::new(record.clone(), listed)
                 }),
-                None => Arc::new(Self::new(record.clone())),
+                None => Arc::new(Self::new(record.clone(), listed)),
             }
         })
         .collect()
     }
 
-    fn new(record: Record) -> Self {
+    fn new(record: Record, listed: ListedUsers) -> Self {
         Self {
             assignment: record.remaining_assignment(),
+            listed,
             salts: record.assignment.salts(),
             users: (!record.experiment.metrics.is_empty()).then(|| Arc::new(UserEvents::new())),
             tally: Arc::new(Mutex::new(Tally::new(record.experiment.arms.len()))),
@@ -74,15 +79,45 @@ impl Live {
 
     /// Returns the place of the user with this header or cookie. An empty value takes no part.
     pub(crate) fn assign_value(&self, value: &[u8]) -> Option<Assigned> {
-        self.assignment
-            .assign_bytes(self.salts, value)
+        self.assign_bytes(&self.record.experiment.canonical_user(value))
             .filter(|_| !value.is_empty())
+    }
+
+    /// Returns the place of a unit that is text; `None` if it takes no part.
+    #[inline]
+    pub fn assign_bytes(&self, unit: &[u8]) -> Option<Assigned> {
+        match self.listed.find(unit) {
+            Some(listing) => self.assign_listed(listing),
+            None => self.assignment.assign_bytes(self.salts, unit),
+        }
+    }
+
+    /// Returns the place of a source; `None` if it takes no part.
+    #[inline]
+    pub fn assign_address(&self, address: IpAddr) -> Option<Assigned> {
+        match self.listed.find_address(address) {
+            Some(listing) => self.assign_listed(listing),
+            None => self.assignment.assign_address(address),
+        }
+    }
+
+    #[cold]
+    fn assign_listed(&self, listing: Listing) -> Option<Assigned> {
+        match listing {
+            Listing::Arm(arm) if !self.record.stopped.contains(&arm) => Some(Assigned {
+                arm,
+                group: 0,
+                unit_hash: 0,
+                is_listed: true,
+            }),
+            _ => None,
+        }
     }
 
     /// Returns the place of the user whom a call names.
     pub(crate) fn assign(&self, user: &str) -> Option<Assigned> {
         match self.record.experiment.unit {
-            Unit::Source => self.assignment.assign_address(user.parse().ok()?),
+            Unit::Source => self.assign_address(user.parse().ok()?),
             _ => self.assign_value(user.as_bytes()),
         }
     }
@@ -90,7 +125,9 @@ impl Live {
     /// Records that a user has got the treatment of an arm.
     #[inline]
     pub(crate) fn expose(&self, user: Assigned) {
-        if let Some(users) = &self.users {
+        if let Some(users) = &self.users
+            && !user.is_listed
+        {
             users.expose(&self.record, user);
         }
     }
@@ -99,7 +136,9 @@ impl Live {
     pub(crate) fn expose_by_call(&self, user: &str) -> Option<usize> {
         let user = self.assign(user)?;
         self.expose(user);
-        self.tally().sample(user.arm, user.unit_hash);
+        if !user.is_listed {
+            self.tally().sample(user.arm, user.unit_hash);
+        }
         Some(user.arm)
     }
 
@@ -125,6 +164,9 @@ impl Live {
     }
 
     pub(crate) fn count(&self, unit: Assigned, request: u64, outcome: Outcome) {
+        if unit.is_listed {
+            return;
+        }
         if outcome.is_error || outcome.is_throttled {
             self.failures.insert(request, self.created.elapsed());
         }
@@ -135,6 +177,9 @@ impl Live {
 
     /// Counts the failure of a request that has been counted without one.
     pub(crate) fn count_error(&self, unit: Assigned, request: u64) {
+        if unit.is_listed {
+            return;
+        }
         self.failures.insert(request, self.created.elapsed());
         self.tally().add(unit.arm, unit.group, Counter::Errors, 1);
     }

@@ -119,7 +119,6 @@ pub(crate) fn count(mut enrolment: Enrolment, is_refused: bool) {
 
 /// Returns the place of the counter with these keys and values.
 fn assign(live: &Live, entries: &[[&str; 2]]) -> Option<Assigned> {
-    let assignment = &live.assignment;
     let value = |name: &str| {
         let entry = entries
             .iter()
@@ -130,11 +129,11 @@ fn assign(live: &Live, entries: &[[&str; 2]]) -> Option<Assigned> {
     };
     match &live.record.experiment.unit {
         Unit::Id => None,
-        Unit::Source => assignment.assign_address(value(ADDRESS_KEY)?.parse().ok()?),
-        Unit::Header(name) | Unit::Cookie(name) => assignment.assign_text(value(name)?),
+        Unit::Source => live.assign_address(value(ADDRESS_KEY)?.parse().ok()?),
+        Unit::Header(name) | Unit::Cookie(name) => live.assign_bytes(value(name)?.as_bytes()),
         Unit::Key => {
             let values = Vec::from_iter(entries.iter().map(|[_, value]| *value));
-            assignment.assign_text(&values.join(","))
+            live.assign_bytes(values.join(",").as_bytes())
         }
     }
 }

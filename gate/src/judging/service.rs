@@ -1,12 +1,13 @@
 //! The service behind `weir experiment`, on the socket of a gate alone.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
+use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status};
 use tracing::info;
 use weir_experiment_host::commands::{self, reply};
 use weir_language::experiment::Documents;
-use weir_model::experiment::{End, Phase, Record};
+use weir_model::experiment::{End, ExperimentId, Phase, Record};
 use weir_proto::admin::v1::{self, experiments_server::Experiments};
 use weir_proxy::policy::Document;
 use weir_system::in_background;
@@ -17,6 +18,11 @@ use crate::parts::RunningGate;
 const NO_API: &str = "this gate has no port for /v1/track; add `http = \"127.0.0.1:9602\"` to a table [api] of the gate file, \
     or restart `weir gate` with a [[flag]] in its file";
 
+/// Maximum time that a stop waits for the last look. After it, the results follow the reply.
+const LAST_LOOK_TIMEOUT: Duration = Duration::from_secs(2);
+/// The pause between two checks of that.
+const POLL_PERIOD: Duration = Duration::from_millis(20);
+
 type Reply<T> = Result<Response<T>, Status>;
 
 /// The gRPC service. Only the gate's user and root can reach it.
@@ -25,6 +31,16 @@ pub(crate) struct Service(pub(crate) Arc<RunningGate>);
 impl Service {
     async fn find(&self, name: &str) -> Result<Record, Status> {
         commands::find(&refresh(&self.0).await?, name)
+    }
+
+    /// Waits until this process has stored the last report of a finished experiment, if it judges that.
+    async fn wait_for_last_look(&self, id: ExperimentId) {
+        let stored = async {
+            while self.0.alone.latest().reports.contains_key(&id) {
+                sleep(POLL_PERIOD).await;
+            }
+        };
+        let _ = timeout(LAST_LOOK_TIMEOUT, stored).await;
     }
 
     fn document(&self) -> Result<Arc<Document>, Status> {
@@ -100,7 +116,9 @@ impl Experiments for Service {
             .files()?
             .set_phase(id, Phase::is_live, Phase::Ended(End::Operator))
             .await?;
-        Ok(Response::new(reply(&self.find(name).await?, None)))
+        let record = self.find(name).await?;
+        self.wait_for_last_look(id).await;
+        Ok(Response::new(reply(&record, None)))
     }
 
     /// The requests file belongs to the operator, so the reply only says how to change it.
@@ -143,6 +161,6 @@ impl Experiments for Service {
 
     async fn find_arm(&self, request: Request<v1::FindArmRequest>) -> Reply<v1::FindArmReply> {
         let v1::FindArmRequest { name, unit } = request.get_ref();
-        commands::find_arm(&self.find(name).await?, unit).map(Response::new)
+        commands::find_arm(&refresh(&self.0).await?, name, unit).map(Response::new)
     }
 }

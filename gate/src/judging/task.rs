@@ -1,6 +1,10 @@
 //! The task that follows the records, and judges while its process has the lock.
 
-use std::{fs::File, sync::Arc, time::Instant};
+use std::{
+    fs::File,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use tokio::{sync::watch, task::JoinHandle, time::timeout};
 use tonic::Status;
@@ -13,7 +17,7 @@ use weir_gate_experiments::{FLUSH_PERIOD, Spool};
 use weir_language::experiment::{Documents, Standing};
 use weir_model::experiment::{End, Phase, Record};
 use weir_proto::tallies::v1::{EventBatch, TallyReport};
-use weir_system::in_background;
+use weir_system::{in_background, unix_time};
 
 use super::refresh;
 use crate::{experiment_store::Files, parts::RunningGate};
@@ -31,6 +35,8 @@ struct Task {
     /// The last tallies of processes that have ended.
     tallies: Spool,
     term: Option<Term>,
+    /// The Unix time at which the task started.
+    started: Duration,
 }
 
 /// The state of the process that judges.
@@ -58,6 +64,7 @@ impl Judging {
             tallies: Spool::new(files.directory().join("tallies")),
             files,
             term: None,
+            started: unix_time(),
         };
         Some(Self {
             may_judge,
@@ -97,7 +104,7 @@ impl Task {
         }
         self.resign().await;
         in_background(move || {
-            for (key, tally) in self.parts.take_tallies() {
+            for (key, tally) in self.parts.outbox.take_tallies() {
                 self.tallies.push(&TallyReport::new(key, &tally));
             }
         })
@@ -110,13 +117,17 @@ impl Task {
                 .files
                 .try_judge()
                 .await?
-                .map(|lock| Term::new(&self.files, lock));
+                .map(|lock| Term::new(&self.files, lock, self.started));
         }
         let Some(term) = &mut self.term else {
             return refresh(&self.parts).await.map(drop);
         };
         // Guards must act whatever cannot be read, so errors are returned last.
         let mut taken = term.take_events(&self.parts).await;
+        if term.compared.0 != self.parts.alone.latest().records {
+            // An experiment may have ended just now, and written its last events.
+            taken = taken.and(term.take_events(&self.parts).await);
+        }
         let records = self.parts.alone.latest().records.clone();
         if term.compared.0 != records || Instant::now() >= term.next_look {
             term.next_look = Instant::now() + LOOK_PERIOD;
@@ -141,11 +152,11 @@ impl Task {
 }
 
 impl Term {
-    fn new(files: &Files, lock: File) -> Self {
+    fn new(files: &Files, lock: File, started: Duration) -> Self {
         let pending = PendingTallies::default();
         let rows = RowFiles::new(files.directory());
         Self {
-            judges: Judges::new(files.clone(), pending.clone(), rows.clone()),
+            judges: Judges::new(files.clone(), pending.clone(), rows.clone(), started),
             pending,
             rows,
             next_look: Instant::now(),
@@ -190,7 +201,7 @@ impl Term {
     }
 
     async fn take_tallies(&self, parts: &RunningGate, of_others: &Spool) -> Result<(), Status> {
-        for (key, tally) in parts.take_tallies() {
+        for (key, tally) in parts.outbox.take_tallies() {
             self.pending.add(key, tally);
         }
         for path in of_others.list().await {

@@ -147,7 +147,7 @@ async fn send_regularly(channel: &Channel, parts: &RunningGate) -> Result<Infall
 
 async fn send_tallies(channel: &Channel, parts: &RunningGate) -> Result<(), Status> {
     let mut node = TalliesClient::new(channel.clone());
-    for (key, tally) in parts.take_tallies() {
+    for (key, tally) in parts.outbox.take_tallies() {
         within(REPORT_TIMEOUT, node.add(TallyReport::new(key, &tally))).await?;
     }
     Ok(())

@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// Maximum length of a name.
-const MAX_NAME_BYTES: usize = 63;
+pub(super) const MAX_NAME_BYTES: usize = 63;
 /// A key for each destination address.
 const EACH_DESTINATION: Key = Key {
     address: KeyAddress::Destination,

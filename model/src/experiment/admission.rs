@@ -5,6 +5,7 @@ use core::ops::Range;
 
 use super::{
     definition::Experiment,
+    listed::{ListedUsers, user_identity},
     record::{ExperimentId, MAX_LIVE, Phase, Record},
 };
 use crate::{
@@ -63,6 +64,10 @@ impl Start {
                 None => self.experiment.name = numbered(&self.experiment.name, records),
             }
         }
+        // Otherwise one user would have two slots in the layer, and could be in both experiments.
+        if let Some(neighbour) = self.neighbour(records) {
+            self.experiment.decodes_cookie = neighbour.decodes_cookie;
+        }
         let live: Vec<&Record> = records.iter().filter(|one| one.phase.is_live()).collect();
         let assignment = self.assignment(&live)?;
         records.retain(|one| one.experiment.name != self.experiment.name);
@@ -103,11 +108,42 @@ impl Start {
                 (*name == self.experiment.name).then(|| format!("this replaces the results of the earlier experiment {name}, and divides named users as that did"))
             }
         };
+        let undecoded = self
+            .neighbour(records)
+            .filter(|other| self.experiment.decodes_cookie && !other.decodes_cookie);
+        let undecoded = undecoded.map(|Experiment { name, .. }| format!(
+            "the cookie is not decoded, since the experiment {name} in the same layer does not decode it; \
+             calls must name each user as the Cookie header does"
+        ));
         records
             .iter()
             .filter(|_| !self.is_rollout)
             .filter_map(warning)
+            .chain(undecoded)
             .collect()
+    }
+
+    /// Returns a live experiment of the same layer.
+    fn neighbour<'r>(&self, records: &'r [Record]) -> Option<&'r Experiment> {
+        let live = records.iter().filter(|one| one.phase.is_live());
+        live.map(|one| &one.experiment)
+            .find(|other| other.shares_layer_with(&self.experiment))
+    }
+
+    /// Checks that another experiment of the layer lists none of this one's users.
+    fn check_users(&self, neighbour: &Experiment) -> Result<(), String> {
+        let theirs = ListedUsers::new(neighbour, &[]);
+        let mut users = self.experiment.arms.iter().flat_map(|arm| &arm.users);
+        match users.find(|user| {
+            user_identity(neighbour, user).is_some_and(|user| theirs.find(&user).is_some())
+        }) {
+            Some(user) => Err(format!(
+                "the experiment {} already lists the user {user:?}, and a user is in only one experiment of a layer; \
+                 remove the user from `users`",
+                neighbour.name
+            )),
+            None => Ok(()),
+        }
     }
 
     fn assignment(&self, live: &[&Record]) -> Result<Assignment, String> {
@@ -129,7 +165,7 @@ impl Start {
             ));
         }
         let (neighbours, others): (Vec<&Record>, _) =
-            (live.iter()).partition(|one| layer.is_some() && one.experiment.layer == *layer);
+            (live.iter()).partition(|one| one.experiment.shares_layer_with(&self.experiment));
         let mut arms = self.experiment.arm_slots();
         if self.is_rollout {
             // The new arm owns the slots from 0 on.
@@ -142,6 +178,9 @@ impl Start {
         }
         if let Some(neighbour) = neighbours.first() {
             assignment.seeds.layer = neighbour.assignment.seeds.layer;
+        }
+        for neighbour in neighbours {
+            self.check_users(&neighbour.experiment)?;
         }
         for other in others {
             if let Some(entry) = shared_entry(&self.experiment, &other.experiment) {

@@ -1,6 +1,6 @@
 //! The definition of an experiment: its arms, and the rules by which they are judged.
 
-use alloc::{string::String, vec::Vec};
+use alloc::{borrow::Cow, string::String, vec::Vec};
 use core::{fmt, ops::Range, time::Duration};
 
 use serde::{Deserialize, Serialize};
@@ -9,9 +9,12 @@ use super::{
     edit::{Edit, Section},
     metric::{Metric, OwnMetric},
 };
-use crate::policy::{
-    PartsPerMillion,
-    assignment::{SLOTS, arm_ranges},
+use crate::{
+    cookie,
+    policy::{
+        PartsPerMillion,
+        assignment::{SLOTS, arm_ranges},
+    },
 };
 
 /// Maximum number of arms, including the one in force.
@@ -22,6 +25,9 @@ pub const LEVEL: u32 = 3;
 
 /// The lowest level with flags, metrics of applications, and arms that end alone.
 pub const FLAGS_LEVEL: u32 = 11;
+
+/// The lowest level that decodes cookies, and has `users` in arms.
+pub const USERS_LEVEL: u32 = 15;
 
 /// An experiment, checked against the documents in force.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,17 +61,46 @@ pub struct Experiment {
     /// True if a guard stops only the harmful arm while other new arms remain.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub stops_arms_alone: bool,
+    /// True if the unit is a cookie, and all spellings of a value are one user. It never changes after the start, since
+    /// users would change arms.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub decodes_cookie: bool,
 }
 
 impl Experiment {
     /// Returns the lowest language level that can read and run it.
     #[must_use]
     pub fn level(&self) -> u32 {
+        let lists_users = self.arms.iter().any(|arm| !arm.users.is_empty());
+        if self.decodes_cookie || lists_users {
+            USERS_LEVEL
+        } else {
+            self.level_after_end()
+        }
+    }
+
+    /// Returns the lowest level that can keep its record and its results, once no user is assigned any more.
+    pub(super) fn level_after_end(&self) -> u32 {
         let is_new = self.stops_arms_alone
             || self.unit == Unit::Id
             || !self.metrics.is_empty()
             || self.flags().next().is_some();
         if is_new { FLAGS_LEVEL } else { LEVEL }
+    }
+
+    /// Returns the bytes that stand for a user, whether a request, a call or a command names that user.
+    #[inline]
+    #[must_use]
+    pub fn canonical_user<'u>(&self, user: &'u [u8]) -> Cow<'u, [u8]> {
+        match self.decodes_cookie {
+            true => cookie::canonical(user),
+            false => user.into(),
+        }
+    }
+
+    /// Returns true if both experiments name the same layer.
+    pub(super) fn shares_layer_with(&self, other: &Self) -> bool {
+        self.layer.is_some() && self.layer == other.layer
     }
 
     /// Returns the definition of a metric that the application reports.
@@ -185,6 +220,9 @@ pub struct Arm {
     pub edits: Vec<Edit>,
     /// The changes to limits of the rate limit service.
     pub descriptor_rates: Vec<DescriptorRate>,
+    /// The users who get this arm whatever their slots are, and who are not counted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub users: Vec<String>,
 }
 
 /// Another rate for a limit in the files of the rate limit service.

@@ -6,6 +6,7 @@
 mod admission;
 mod definition;
 mod edit;
+mod listed;
 mod metric;
 mod record;
 mod summary;
@@ -15,9 +16,11 @@ pub use crate::policy::assignment::{
 };
 pub use admission::{MAX_FINISHED, Start};
 pub use definition::{
-    ADDRESS_KEY, Arm, Decide, DescriptorRate, Experiment, FLAGS_LEVEL, Guard, LEVEL, MAX_ARMS, Unit,
+    ADDRESS_KEY, Arm, Decide, DescriptorRate, Experiment, FLAGS_LEVEL, Guard, LEVEL, MAX_ARMS,
+    USERS_LEVEL, Unit,
 };
 pub use edit::{Edit, Keys, Section};
+pub use listed::{ListedUsers, Listing, user_identity};
 pub use metric::{MAX_NAME_BYTES, MAX_OWN_METRICS, Metric, OwnMetric};
 pub use record::{End, ExperimentId, MAX_LIVE, Phase, Record, ResultPart};
 pub use summary::{ArmSummary, Summary};

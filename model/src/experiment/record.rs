@@ -35,7 +35,7 @@ pub struct Record {
     pub phase: Phase,
     /// True if `weir apply --to` started it.
     pub is_rollout: bool,
-    /// The time of the start, in milliseconds since 1970. It is only shown.
+    /// The time of the start, in milliseconds since 1970.
     pub started_at_ms: i64,
     /// The name of the operator who started it.
     pub author: Option<String>,
@@ -45,6 +45,15 @@ pub struct Record {
 }
 
 impl Record {
+    /// Returns the lowest language level that can store it without dropping a field that still matters.
+    #[must_use]
+    pub fn level(&self) -> u32 {
+        match self.phase.is_live() {
+            true => self.experiment.level(),
+            false => self.experiment.level_after_end(),
+        }
+    }
+
     /// Returns the assignment in which the units of stopped arms take no part.
     #[must_use]
     pub fn remaining_assignment(&self) -> Assignment {

@@ -32,6 +32,8 @@ pub struct Summary {
     pub outcome: Option<String>,
     /// The unit, as in a file.
     pub unit: String,
+    /// True if the unit is a cookie whose value is decoded.
+    pub decodes_cookie: bool,
     /// The part of all units that takes part, from 0 to 1; for `weir apply --to`, the part in the new arm.
     pub share: f64,
     /// The layer.
@@ -64,6 +66,8 @@ pub struct ArmSummary {
     pub changes: Vec<String>,
     /// True if a guard has stopped it.
     pub is_stopped: bool,
+    /// The number of its `users`. Their names are left out, since a cookie or a header may be a credential.
+    pub listed_users: usize,
 }
 
 impl Summary {
@@ -115,6 +119,7 @@ impl Summary {
             share: slots.len() as f64 * in_layer / (all * all),
             slots: [slots.start, slots.end],
             changes: changes(arm),
+            listed_users: arm.users.len(),
         });
         let share = match experiment.arms.last().filter(|_| record.is_rollout) {
             Some(new) => new.weight,
@@ -127,6 +132,7 @@ impl Summary {
             ended_by: ended_by.map(ToString::to_string),
             outcome,
             unit: experiment.unit.to_string(),
+            decodes_cookie: experiment.decodes_cookie,
             share: f64::from(share) / all,
             layer: experiment.layer.clone(),
             warm_up_s: experiment.warm_up.as_secs(),

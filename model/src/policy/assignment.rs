@@ -39,6 +39,8 @@ pub struct Assigned {
     pub group: usize,
     /// A uniform hash that does not depend on the arm, for samples of units.
     pub unit_hash: u64,
+    /// True if the arm lists the unit in `users`. It then has no group and no hash, and must not be counted.
+    pub is_listed: bool,
 }
 
 /// The division of all units between the arms of an experiment and the rest.
@@ -157,6 +159,7 @@ const fn assigned(arm: usize, unit_hash: u64) -> Assigned {
         arm,
         group: (unit_hash % GROUPS as u64) as usize,
         unit_hash,
+        is_listed: false,
     }
 }
 

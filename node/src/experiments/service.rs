@@ -142,7 +142,8 @@ impl Experiments for ExperimentsService {
     async fn find_arm(&self, request: Request<v1::FindArmRequest>) -> Answer<v1::FindArmReply> {
         let store = self.permitted(&request, Role::Operate)?.store();
         let v1::FindArmRequest { name, unit } = request.get_ref();
-        find_arm(&find(store, name).await?, unit).map(Response::new)
+        let records = store.experiments().await.map_err(status)?.records;
+        find_arm(&records, name, unit).map(Response::new)
     }
 }
 

@@ -1,13 +1,13 @@
 //! The start of an experiment, from a file or from `weir apply --to`.
 
-use tonic::Status;
+use tonic::{Code, Status};
 use tracing::info;
 use weir_coord::zookeeper::{InForce, PolicyError, RECORD_BYTES_MAX};
 use weir_experiment_host::commands;
 use weir_language::experiment::{self, Documents, with_arms};
 use weir_model::{
     PolicyVersion,
-    experiment::{ADDRESS_KEY, Experiment, Record, Start, Unit},
+    experiment::{ADDRESS_KEY, Experiment, Record, Start, USERS_LEVEL, Unit},
 };
 use weir_proto::{admin::v1, gate::v1::FiguresQuestion};
 use weir_system::in_background;
@@ -31,13 +31,15 @@ pub(super) async fn start(
     let store = copy.store();
     let in_force = settled(store).await.map_err(status)?;
     let (asked, documents) = (request.clone(), in_force.clone());
-    let (experiment, mut warnings) = in_background(move || definition(&asked, &documents)).await?;
+    let (mut experiment, mut warnings) =
+        in_background(move || definition(&asked, &documents)).await?;
     if let Some(version) = in_force
         .limits_on_trial
         .filter(|_| experiment.changes_packets())
     {
         return Err(status(PolicyError::OnTrial(version)));
     }
+    warnings.extend(adapt_to_older_hosts(copy, &mut experiment).await?);
     let level = experiment.level();
     warnings.extend(
         copy.check_readers(level, commands::ability_of(level))
@@ -53,6 +55,11 @@ pub(super) async fn start(
             in_background(move || Ok((admit(start, &mut all.records, &documents)?, all)));
         let admitted: Result<_, String> = admitted.await;
         let ((record, need), all) = admitted.map_err(Status::failed_precondition)?;
+        // Its layer may decode the cookie.
+        if record.level() > level {
+            copy.check_readers(record.level(), commands::ability_of(record.level()))
+                .await?;
+        }
         if let Some(need) = need.filter(|need| need.level > level) {
             copy.check_readers(need.level, &format!("read {}", need.what))
                 .await?;
@@ -69,6 +76,27 @@ pub(super) async fn start(
     Err(Status::unavailable(
         "other changes came first, again and again",
     ))
+}
+
+/// Leaves the cookie undecoded if a running host could not decode it, and returns a warning that names the host. The
+/// file has no new key, so it must start in a fleet of mixed releases too.
+async fn adapt_to_older_hosts(
+    copy: &LocalCopy,
+    experiment: &mut Experiment,
+) -> Result<Option<String>, Status> {
+    if !experiment.decodes_cookie {
+        return Ok(None);
+    }
+    match copy.check_readers(USERS_LEVEL, "decode cookies").await {
+        Err(refusal) if refusal.code() == Code::FailedPrecondition => {
+            experiment.decodes_cookie = false;
+            Ok(Some(format!(
+                "the cookie is not decoded, so calls must name each user as the Cookie header does: {}",
+                refusal.message()
+            )))
+        }
+        checked => checked.map(|_absent| None),
+    }
 }
 
 /// Reads the experiment of a request, with the warnings about its file.

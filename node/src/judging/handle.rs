@@ -1,10 +1,10 @@
 //! The task that sends or judges, and access to its results.
 
-use std::{path::Path, sync::Arc};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use tokio::{
     sync::watch,
-    time::{MissedTickBehavior, interval},
+    time::{Instant, MissedTickBehavior, interval, sleep},
 };
 use tonic::Status;
 use weir_coord::grpc::Security;
@@ -13,9 +13,16 @@ use weir_experiment_host::{
     Judges, LOOK_PERIOD, PendingTallies, Reports, RowFiles, for_console, report,
 };
 use weir_model::{Term, experiment::Record};
+use weir_system::unix_time;
 
 use super::{exchange, sending::Sender, service::CountsService, store::FleetStore};
 use crate::requests::LocalCopy;
+
+/// The time after a change of the records in which counts are passed on sooner, so that the results of an experiment
+/// that has ended are soon complete.
+const HURRY_TIME: Duration = Duration::from_secs(3);
+/// The pause between two rounds in that time.
+const HURRY_PERIOD: Duration = Duration::from_millis(250);
 
 /// Access to the results of experiments. The task runs until the last clone is dropped.
 #[derive(Clone, Debug)]
@@ -92,16 +99,32 @@ async fn run(counts: CountsService, mut sender: Sender, published: watch::Sender
     let CountsService {
         pending,
         files,
-        records,
+        mut records,
         store,
     } = counts;
-    let new_judges = || Judges::new(FleetStore(store.clone()), pending.clone(), files.clone());
+    let started = unix_time();
+    let new_judges = || {
+        Judges::new(
+            FleetStore(store.clone()),
+            pending.clone(),
+            files.clone(),
+            started,
+        )
+    };
     let mut judges = new_judges();
     let mut last_term: Option<Term> = None;
     let mut ticks = interval(LOOK_PERIOD);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut hurry_until = Instant::now();
     while !published.is_closed() {
-        ticks.tick().await;
+        let is_look_due = tokio::select! {
+            _ = ticks.tick() => true,
+            Ok(()) = records.changed() => {
+                hurry_until = Instant::now() + HURRY_TIME;
+                false
+            }
+            () = sleep(HURRY_PERIOD), if Instant::now() < hurry_until => false,
+        };
         let term = store.own_term();
         // Another node may have led since the last look.
         if last_term
@@ -115,7 +138,10 @@ async fn run(counts: CountsService, mut sender: Sender, published: watch::Sender
         if !store.is_leader() {
             sender.send(&pending).await;
         } else if let Some(records) = records {
-            judges.look(&records).await;
+            match is_look_due {
+                true => judges.look(&records).await,
+                false => judges.follow(&records).await,
+            }
         }
         published.send_replace(judges.reports());
     }

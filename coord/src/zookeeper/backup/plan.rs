@@ -249,9 +249,8 @@ impl Plan {
     #[must_use]
     pub fn level_of_experiments(&self) -> Option<u32> {
         let records = self.experiments.iter().flat_map(|plan| &plan.records);
-        let needed =
-            records.filter(|record| record.phase.is_live() || record.experiment.level() > LEVEL);
-        needed.map(|record| record.experiment.level()).max()
+        let needed = records.filter(|record| record.phase.is_live() || record.level() > LEVEL);
+        needed.map(Record::level).max()
     }
 
     fn step(&mut self, subject: Subject, action: Action, count: usize, description: String) {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use weir_model::{
     PolicyVersion,
-    experiment::{ExperimentId, FLAGS_LEVEL, Phase, Record},
+    experiment::{ExperimentId, FLAGS_LEVEL, Phase, Record, USERS_LEVEL},
 };
 use zookeeper_client::Client;
 
@@ -29,6 +29,8 @@ const FORMAT: u32 = 1;
 
 /// The format while any record has flags, metrics or arms that end alone, whose fields older nodes would drop.
 const FLAGS_FORMAT: u32 = 2;
+/// The format while a live experiment decodes its cookie or lists users. Older nodes would give those users other arms.
+const USERS_FORMAT: u32 = 3;
 /// Maximum size of the records at a start, for which finished ones are dropped. The rest of a znode is room
 /// for later phases, so that an end never fails for its size.
 const START_BYTES_MAX: usize = RECORD_BYTES_MAX / 2;
@@ -60,7 +62,7 @@ impl Experiments {
         // The parser's message could quote a seed.
         let content = parse::<Content<'_>>(data).ok();
         let content = content
-            .filter(|content| matches!(content.format, FORMAT | FLAGS_FORMAT))
+            .filter(|content| matches!(content.format, FORMAT | FLAGS_FORMAT | USERS_FORMAT))
             .ok_or_else(|| {
                 format!("{EXPERIMENTS} is malformed, or from a newer version of Weir")
             })?;
@@ -300,12 +302,13 @@ impl RequestsStore {
 }
 
 fn encoded(all: &Experiments, recovered_from_ms: Option<i64>) -> Vec<u8> {
-    let has_flags = all
-        .records
-        .iter()
-        .any(|record| record.experiment.level() >= FLAGS_LEVEL);
+    let format = match all.records.iter().map(Record::level).max() {
+        Some(USERS_LEVEL..) => USERS_FORMAT,
+        Some(FLAGS_LEVEL..) => FLAGS_FORMAT,
+        _ => FORMAT,
+    };
     json(&Content {
-        format: if has_flags { FLAGS_FORMAT } else { FORMAT },
+        format,
         records: Cow::Borrowed(&all.records),
         recovered_from_ms,
     })

@@ -242,12 +242,13 @@ fn find_arm(cli: &Cli, name: &str, unit: &str) -> anyhow::Result<ExitCode> {
         slot,
         layer_slot,
         is_stopped,
+        is_listed,
     } = reply.map_err(ClientError::from)?;
     if cli.json {
-        let found = json!({ "experiment": name, "unit": unit, "arm": arm, "slot": slot, "layer_slot": layer_slot, "is_stopped": is_stopped });
+        let found = json!({ "experiment": name, "unit": unit, "arm": arm, "slot": slot, "layer_slot": layer_slot, "is_stopped": is_stopped, "is_listed": is_listed });
         print_json(&found)?;
     } else {
-        let place = arm.map_or_else(
+        let place = arm.as_ref().map_or_else(
             || "takes no part in".to_owned(),
             |arm| {
                 format!(
@@ -259,10 +260,12 @@ fn find_arm(cli: &Cli, name: &str, unit: &str) -> anyhow::Result<ExitCode> {
         let in_layer = layer_slot
             .map(|slot| format!(", slot {slot} in its layer"))
             .unwrap_or_default();
-        println!(
-            "{} {place} {name}: slot {slot}{in_layer}",
-            unit.escape_debug()
-        );
+        let cause = match (is_listed, arm) {
+            (true, Some(_)) => "listed in `users`, and not counted".to_owned(),
+            (true, None) => "listed by another experiment of its layer".to_owned(),
+            (false, _) => format!("slot {slot}{in_layer}"),
+        };
+        println!("{} {place} {name}: {cause}", unit.escape_debug());
     }
     Ok(ExitCode::SUCCESS)
 }

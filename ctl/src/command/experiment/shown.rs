@@ -101,12 +101,19 @@ impl Shown {
         parts.join("\n")
     }
 
-    /// Returns a line for each change of each arm.
+    /// Returns a line for each change of each arm, and for its listed users.
     pub(super) fn arms(&self) -> String {
         let arms = self.summary.arms.iter();
         let lines = arms.flat_map(|arm| {
+            let listed = match arm.listed_users {
+                0 => None,
+                1 => Some("1 listed user, who is not counted".to_owned()),
+                users => Some(format!("{users} listed users, who are not counted")),
+            };
             arm.changes
                 .iter()
+                .cloned()
+                .chain(listed)
                 .map(|one| format!("  {}: {one}\n", arm.name))
         });
         lines.collect()

@@ -75,8 +75,7 @@ fn plausible(mut report: Report) -> Report {
         for row in &mut arm.rows {
             let has_too_few =
                 row.metric == Measure::LatencyP99 && requests / 100.0 < MIN_BEYOND_QUANTILE;
-            // An effect without values is that of rows that are lost.
-            if has_too_few || row.values.is_none() {
+            if has_too_few {
                 row.effect = None;
                 row.is_clear = false;
             }

@@ -326,8 +326,15 @@ fn nothing_is_claimed_about_users_whose_rows_are_all_lost() {
     feed(&mut judge, &[[100, 1_000]; 2]);
     judge.add(1, &even(&[2, 2]));
     judge.look(10 * MINUTE);
+    let mut stored = judge.report();
     judge.set_sums(Sums::new(2));
     judge.look(MINUTE);
+    assert_eq!(judge.report().arms[0].rows[0].effect, None);
+    // Older releases stored the effect of the last look that had rows.
+    assert!(stored.arms[0].rows[0].effect.is_some());
+    stored.arms[0].rows[0].values = None;
+    stored = serde_json::from_value(serde_json::json!(stored)).unwrap();
+    assert_eq!(stored.arms[0].rows[0].effect, None);
     let text = text(&record, &judge.report());
     assert!(
         text.contains("are missing")

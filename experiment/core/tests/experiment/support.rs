@@ -20,6 +20,7 @@ pub(crate) fn record(weights: &[u32]) -> Record {
         weight,
         edits: Vec::new(),
         descriptor_rates: Vec::new(),
+        users: Vec::new(),
     };
     let experiment = Experiment {
         name: "login".to_owned(),
@@ -42,6 +43,7 @@ pub(crate) fn record(weights: &[u32]) -> Record {
         metrics: Vec::new(),
         within: Duration::ZERO,
         stops_arms_alone: false,
+        decodes_cookie: false,
     };
     let seeds = Seeds {
         layer: 1,

@@ -96,19 +96,16 @@ fn user(bytes: &[u8]) -> Result<Option<String>, Failure> {
         })?,
     };
     let key = &call.context.unwrap_or_default().targeting_key;
+    // Pages send an empty key until their user has logged in.
+    let key = if key == "" { &Value::Null } else { key };
     if key.is_null() && !call.targeting_key.is_null() {
         return Err(invalid(
             "INVALID_CONTEXT",
             format!("`targetingKey` must be inside `context`, as in {EXAMPLE}"),
         ));
     }
-    let code = if key == "" {
-        "TARGETING_KEY_MISSING"
-    } else {
-        "INVALID_CONTEXT"
-    };
     Ok(body::name("targetingKey", key)
-        .map_err(|details| invalid(code, details))?
+        .map_err(|details| invalid("INVALID_CONTEXT", details))?
         .map(Into::into))
 }
 

@@ -62,6 +62,7 @@ async fn a_name_is_a_whole_number_or_has_1_to_256_bytes() {
             (ALL, json!({ "context": { "targetingKey": name } })),
         ] {
             let sent = call.to_string();
+            let cause = cause.filter(|_| path == TRACK || name != "");
             assert_cause(&send(&mut client, path, &sent).await, cause, &sent);
         }
     }
@@ -110,10 +111,7 @@ async fn a_context_is_optional_and_its_errors_have_the_codes_of_the_protocol() {
         (r#"{"context":{"targetingKey":null,"a":{}},"b":1}"#, None),
         ("{", Some("PARSE_ERROR")),
         ("17", Some("PARSE_ERROR")),
-        (
-            r#"{"context":{"targetingKey":""}}"#,
-            Some("TARGETING_KEY_MISSING"),
-        ),
+        (r#"{"context":{"targetingKey":""}}"#, None),
         (r#"{"context":"u17"}"#, INVALID),
         (r#"{"context":["u17"]}"#, INVALID),
         (r#"{"targetingKey":"u17"}"#, INVALID),
@@ -252,7 +250,10 @@ fn is_valid(path: &str, bytes: &[u8]) -> bool {
             && is_name(&call["user"])
             && call["amount"].as_f64() >= Some(0.0);
     }
-    call.is_object() && call.pointer("/context/targetingKey").is_none_or(is_name)
+    call.is_object()
+        && call
+            .pointer("/context/targetingKey")
+            .is_none_or(|key| is_name(key) || key == "")
 }
 
 #[tokio::test]

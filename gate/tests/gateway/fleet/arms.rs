@@ -342,11 +342,15 @@ async fn descriptors_get_the_rate_of_their_arm(lab: &Lab) {
     );
     let channel = Endpoint::from_shared(url).unwrap().connect().await.unwrap();
     for (name, unit) in [("user", "key"), ("tenant", "header:tenant")] {
-        let change = format!("limit = {{ 'edge.{name}' = {{ rate = '5 requests/day' }} }}");
+        let [listed, _] = units(name, |number| format!("staff-{number}"));
+        let change = format!(
+            "users = '{listed}'\nlimit = {{ 'edge.{name}' = {{ rate = '5 requests/day' }} }}"
+        );
         lab.experiment(name, unit, "", &change).await;
         for (value, quota) in units(name, |number| format!("value-{number}"))
             .iter()
             .zip([2, 5])
+            .chain([(&listed, 5)])
         {
             let mut client = RateLimitServiceClient::new(channel.clone());
             for number in 0..8 {

@@ -1,6 +1,6 @@
 //! The language of experiment files, and the documents that arms enforce.
 //!
-//! `root`, `arm` and `metrics` read a file, and `rollout` makes the same [`Experiment`](weir_model::experiment::Experiment)
+//! `root`, `arm`, `users` and `metrics` read a file, and `rollout` makes the same [`Experiment`](weir_model::experiment::Experiment)
 //! from the differences between two documents. An arm replaces whole entries of an `outline`. The result
 //! is checked like any other document, and then by the rules in `splittable`.
 
@@ -11,6 +11,7 @@ mod outline;
 mod rollout;
 mod root;
 mod splittable;
+mod users;
 
 pub use arm::no_such;
 pub use documents::{Documents, Standing, edited_requests, with_arms};

@@ -59,6 +59,7 @@ pub fn rollout(
         weight: weight.into(),
         edits,
         descriptor_rates: Vec::new(),
+        users: Vec::new(),
     };
     Ok(Experiment {
         name: name.to_string(),
@@ -80,6 +81,7 @@ pub fn rollout(
         metrics: Vec::new(),
         within: Duration::ZERO,
         stops_arms_alone: false,
+        decodes_cookie: false,
     })
 }
 

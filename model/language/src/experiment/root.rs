@@ -10,7 +10,7 @@ use weir_model::{
 use super::{
     arm::{self, ArmText},
     documents::Documents,
-    metrics, splittable,
+    metrics, splittable, users,
 };
 use crate::{
     Diagnostic, Document, Outcome, Severity, Table, Value, quantity,
@@ -121,6 +121,7 @@ fn read(mut root: Table<'_>, in_force: Option<&Documents<'_>>) -> Option<Experim
             Diagnostic::new("no request has the unit \"id\", so its arms can differ only in flags");
         place.error(error.suggest("write \"cookie:NAME\" or \"header:NAME\""));
     }
+    let listed = Vec::from_iter(arms.iter().flat_map(|text| text.users.clone()));
     experiment.arms = arms.into_iter().map(|text| text.arm).collect();
     experiment.metrics = own?;
     if has_own && !has_overrides {
@@ -140,6 +141,7 @@ fn read(mut root: Table<'_>, in_force: Option<&Documents<'_>>) -> Option<Experim
         });
     experiment.guards = guards.iter().map(|(guard, _)| *guard).collect();
     check_division(&mut experiment, has_overrides, limits.as_deref(), &place);
+    users::check(&experiment, &listed);
     if let Some(in_force) = in_force {
         check_exposure(&experiment, in_force, &place);
     }
@@ -246,6 +248,7 @@ Some(warm_up) });
     };
     let experiment = Experiment {
         name: name?,
+        decodes_cookie: matches!(unit, Unit::Cookie(_)),
         unit,
         share: share?.unwrap_or(SLOTS),
         layer: layer?,

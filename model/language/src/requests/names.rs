@@ -2,10 +2,28 @@
 
 use std::{cell::Cell, collections::BTreeMap};
 
-use crate::{Diagnostic, Table, Value, suggest::closest, syntax};
+use super::language::RESETS_LEVEL;
+use crate::{
+    Diagnostic, Table, Value,
+    suggest::closest,
+    syntax::{self, MAX_NAME_BYTES},
+};
 
 /// Number of wrong references for which a similar name is searched. Each search reads all names.
 const MAX_SUGGESTIONS: u32 = 16;
+
+/// The kinds of entries whose names are in the code of applications, which has conventions of its own.
+const APPLICATION_KINDS: [&str; 2] = ["action", "flag"];
+
+/// Returns true if an action or a flag can have this name. No IP address is such a name.
+#[must_use]
+pub fn is_application_name(text: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    match text.starts_with(|first: char| first.is_ascii_alphabetic()) {
+        true => text.len() <= MAX_NAME_BYTES && text.bytes().all(is_allowed),
+        false => syntax::name(text).is_ok(),
+    }
+}
 
 /// A table such as `[[route]]`, whose name has been read.
 pub(super) struct Entry<'d> {
@@ -65,7 +83,35 @@ impl<'d> Names<'d> {
             );
             return None;
         }
-        value.parsed(syntax::name)
+        let name = value.parsed(|text| self.parse(text))?;
+        if syntax::name(&name).is_err() {
+            value.needs(RESETS_LEVEL, &format!("the {kind} name \"{name}\""));
+        }
+        Some(name)
+    }
+
+    fn parse(&self, text: &str) -> Result<String, Diagnostic> {
+        if !APPLICATION_KINDS.contains(&self.kind) {
+            return syntax::name(text);
+        }
+        if is_application_name(text) {
+            return Ok(text.to_owned());
+        }
+        let error = Diagnostic::new(format!(
+            "\"{}\" is not a name: 1 to {MAX_NAME_BYTES} of a-z, 0-9 and -, and also of A-Z, _ and . if it begins with a letter",
+            text.escape_debug()
+        ));
+        let dashed = text.trim().replace([' ', ':', '/'], "-");
+        let plain = dashed.to_ascii_lowercase().replace(['_', '.'], "-");
+        Err(
+            match [dashed, plain]
+                .iter()
+                .find(|meant| is_application_name(meant))
+            {
+                Some(meant) => error.suggest(format!("write \"{meant}\"")),
+                None => error,
+            },
+        )
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -93,7 +139,7 @@ impl<'d> Names<'d> {
         let left = self.suggestions_left.get();
         self.suggestions_left.set(left.saturating_sub(1));
         let names = self.places.keys().copied();
-        let names = names.filter(|name| syntax::name(name).is_ok());
+        let names = names.filter(|name| self.parse(name).is_ok());
         match (left > 0).then(|| closest(name, names)).flatten() {
             Some(meant) => diagnostic.suggest(format!("did you mean \"{meant}\"?")),
             None => diagnostic.suggest(format!("add a [[{kind}]] with this name")),

@@ -10,7 +10,7 @@ use weir_language::{
     requests::{self, Scope, is_requests_file},
 };
 use weir_model::{
-    experiment::{Experiment, FLAGS_LEVEL, LEVEL, Metric},
+    experiment::{Experiment, FLAGS_LEVEL, LEVEL, Metric, USERS_LEVEL},
     requests::{HeaderPart, Requests},
 };
 
@@ -41,7 +41,7 @@ fn checkout(text: &str) -> Outcome<Experiment> {
 }
 
 #[track_caller]
-fn assert_refused<T>(outcome: &Outcome<T>, expected: &str) {
+pub(super) fn assert_refused<T>(outcome: &Outcome<T>, expected: &str) {
     let problems = Vec::from_iter(outcome.problems.iter().map(ToString::to_string)).join("\n");
     assert!(
         outcome.value.is_none() && problems.contains(expected),
@@ -104,6 +104,35 @@ fn wrong_flags_are_errors_of_the_file() {
 }
 
 #[test]
+fn an_arm_names_a_flag_with_a_dot_in_quotation_marks() {
+    let requests = edge("'classic'")
+        .replace(":checkout", ":Shop.v_2")
+        .replace("'checkout'", "'Shop.v_2'");
+    let documents = Documents::of_requests(&requests);
+    let with = |key| check(&CHECKOUT.replace("flag.checkout", key), Some(&documents));
+    let experiment = with("flag.'Shop.v_2'").into_result().unwrap();
+    assert!(
+        documents
+            .edit_for(&experiment, 1)
+            .contains("name = \"Shop.v_2\"")
+    );
+    assert_refused(&with("flag.Shop.v_2"), "like { \"Shop.v_2\" = VALUE }");
+    assert_refused(&with("flag.'shop.v_2'"), "did you mean \"Shop.v_2\"?");
+    assert_refused(
+        &read(&requests.replace(":Shop", ":shop")),
+        "did you mean \"Shop.v_2\"?",
+    );
+    assert_refused(
+        &read(&requests.replace("'cart'", "'Cart'")),
+        "write \"cart\"",
+    );
+    assert_refused(
+        &read(&(requests.clone() + &flag("2fa_on", "1"))),
+        "write \"2fa-on\"",
+    );
+}
+
+#[test]
 fn a_file_without_flags_keeps_the_placeholder_as_text() {
     let outcome = read(ROUTE);
     assert!(
@@ -127,7 +156,7 @@ fn metrics_have_a_window_and_no_warm_up() {
     );
     assert_eq!(
         (experiment.decide.metric, experiment.level()),
-        (Metric::Own(0), FLAGS_LEVEL)
+        (Metric::Own(0), USERS_LEVEL)
     );
     assert_eq!(
         experiment.difference(Metric::Own(1), experiment.guards[0].worse_by),
@@ -283,6 +312,17 @@ proptest! {
         let value = edited_requests(&edge("'classic'"), &experiment.arms[1]).unwrap().flags.remove(0).value;
         prop_assert_eq!(value.json.parse::<Value>().unwrap(), json!(text));
         prop_assert!(value.in_header.bytes().all(|byte| (b' '..=b'~').contains(&byte)));
+    }
+
+    #[test]
+    fn a_name_is_plain_or_begins_with_a_letter(name in "[aZ7._é :-]{0,4}|[aZ]{62,65}") {
+        let has_only = |letters: &str| (1..=63).contains(&name.len()) && name.chars().all(|one| letters.contains(one));
+        let is_new = !has_only("a7-") && has_only("aZ7._-") && name.starts_with(['a', 'Z']);
+        for entry in [flag(&name, "1"), format!("[[action]]\nname = '{name}'")] {
+            let outcome = read(&format!("version = 2\n{entry}"));
+            prop_assert_eq!(outcome.value.is_some(), has_only("a7-") || is_new);
+            prop_assert_eq!(outcome.need.is_some_and(|need| need.level > FLAGS_LEVEL), is_new);
+        }
     }
 
     #[test]

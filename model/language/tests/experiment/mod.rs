@@ -6,3 +6,4 @@ mod flags;
 mod fleet;
 mod layers;
 mod rollout;
+mod users;
