@@ -15,6 +15,7 @@ pub(crate) mod rejected;
 mod requests;
 mod routes;
 mod status;
+pub(crate) mod usage;
 
 pub(crate) use ban::Ban;
 pub(crate) use basic::{Key, Node, UNKNOWN};

@@ -26,6 +26,12 @@ pub struct Record<'a> {
     /// The customer.
     #[serde(borrow)]
     pub subject: Cow<'a, str>,
+    /// [`Record::FORMAT`] if the source writes marks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub weirformat: Option<u32>,
+    /// The state of the source, if this record is a mark. A mark has sums of 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub weirmark: Option<Cow<'a, str>>,
     /// The usage.
     #[serde(borrow)]
     pub data: Data<'a>,
@@ -36,6 +42,12 @@ impl Record<'_> {
     pub const SPEC_VERSION: &'static str = "1.0";
     /// The value of `type`.
     pub const TYPE: &'static str = "weir.usage";
+    /// The value of `weirformat`.
+    pub const FORMAT: u32 = 2;
+    /// The `weirmark` of a source that runs, and has written the usage of all earlier intervals.
+    pub const ALIVE: &'static str = "alive";
+    /// The `weirmark` of a source that has written all its usage.
+    pub const CLOSED: &'static str = "closed";
 }
 
 /// The content of a record.
@@ -50,6 +62,9 @@ pub struct Data<'a> {
     /// The sums.
     #[serde(flatten)]
     pub sums: Sums,
+    /// True if the record was read without `succeeded` or `abandoned`, as releases before 0.5.0 write it.
+    #[serde(skip)]
+    pub lacks_outcomes: bool,
 }
 
 /// [`Data`] as it is read. To read a flattened field, serde would buffer all values of each record.
@@ -65,6 +80,8 @@ struct FlatData<'a> {
     cost: u64,
     tokens: u64,
     estimated_tokens: u64,
+    succeeded: Option<u64>,
+    abandoned: Option<u64>,
 }
 
 impl<'a> From<FlatData<'a>> for Data<'a> {
@@ -80,7 +97,10 @@ impl<'a> From<FlatData<'a>> for Data<'a> {
                 cost: flat.cost,
                 tokens: flat.tokens,
                 estimated_tokens: flat.estimated_tokens,
+                succeeded: flat.succeeded.unwrap_or(0),
+                abandoned: flat.abandoned.unwrap_or(0),
             },
+            lacks_outcomes: flat.succeeded.is_none() || flat.abandoned.is_none(),
         }
     }
 }
@@ -100,6 +120,10 @@ pub struct Sums {
     pub tokens: u64,
     /// The part of `tokens` that was estimated.
     pub estimated_tokens: u64,
+    /// The `requests` with 2xx, 3xx or gRPC's OK that the service did not break off, and all subrequests and calls.
+    pub succeeded: u64,
+    /// The `requests` that their client ended before the service's status.
+    pub abandoned: u64,
 }
 
 impl Sums {
@@ -111,6 +135,8 @@ impl Sums {
         cost: 0,
         tokens: 0,
         estimated_tokens: 0,
+        succeeded: 0,
+        abandoned: 0,
     };
 }
 
@@ -123,5 +149,7 @@ impl AddAssign for Sums {
         self.cost = self.cost.saturating_add(other.cost);
         self.tokens = self.tokens.saturating_add(other.tokens);
         self.estimated_tokens = self.estimated_tokens.saturating_add(other.estimated_tokens);
+        self.succeeded = self.succeeded.saturating_add(other.succeeded);
+        self.abandoned = self.abandoned.saturating_add(other.abandoned);
     }
 }

@@ -11,7 +11,7 @@ use crate::{
     cli::Cli,
     number::{allowed, short, span},
     table::{Align, Cell, Table, Tone, output_has_colour, printable},
-    view::{HotSource, LimitStatus, ListProblems, Member, Status, problems, rejected},
+    view::{HotSource, LimitStatus, ListProblems, Member, Status, problems, rejected, usage},
 };
 
 /// Prints the state of the fleet. Fails while it has a problem.
@@ -43,6 +43,7 @@ pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         .problems
         .extend(has_old_file.then(|| problems::LOST_REQUESTS_FILE.to_owned()));
     status.problems.extend(rejected::of_gates(gates.figures()));
+    status.problems.extend(usage::of_gates(gates.figures()));
     if cli.json {
         print_json(&gates.beside(&status))?;
     } else {
@@ -70,6 +71,7 @@ fn of_gate(cli: &Cli, gates: &Gates) -> anyhow::Result<ExitCode> {
             .or_else(|| problems::of_gates(&[], gates.figures()))
             .into_iter()
             .chain(rejected::of_gates(gates.figures()))
+            .chain(usage::of_gates(gates.figures()))
             .collect(),
         warnings: failing_endpoints(gates.figures()),
         ..Status::from(v1::StatusReply::default())

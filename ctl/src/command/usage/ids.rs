@@ -38,6 +38,11 @@ impl Ids {
         true
     }
 
+    pub(super) fn contains(&self, id: u64) -> bool {
+        let run = self.runs.range(..=id / BLOCK).next_back();
+        run.is_some_and(|(_, &(last, bits))| last >= id / BLOCK && bits & (1 << (id % BLOCK)) != 0)
+    }
+
     /// Joins the run that begins at a block with the one before it, if both are full.
     fn join_at(&mut self, block: u64) {
         if let Some(&(last, u64::MAX)) = self.runs.get(&block)
@@ -85,6 +90,7 @@ mod tests {
             let mut plain = BTreeSet::new();
             for _ in 0..random.usize(1..2_500) {
                 let id = base + random.u64(..=300);
+                assert_eq!(ids.contains(id), plain.contains(&id), "seed {seed}");
                 assert_eq!(ids.insert(id), plain.insert(id), "seed {seed}");
             }
             let all = *plain.first().unwrap()..=*plain.last().unwrap();

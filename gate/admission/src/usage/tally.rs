@@ -36,13 +36,20 @@ struct Tally {
     key: Vec<u8>,
 }
 
+/// An account that a thread's tally did not have in the present interval.
+pub(super) struct NewAccount {
+    /// The start of the interval.
+    pub(super) interval: u64,
+    pub(super) fills_tally: bool,
+}
+
 impl Tallies {
     pub(super) fn new(threads: usize) -> Self {
         Self((0..threads.max(1)).map(|_| Mutex::default()).collect())
     }
 
-    /// Adds sums to an account in the present interval. Returns true if that has made the thread's tally full.
-    pub(super) fn add(&self, encode: impl FnOnce(&mut Vec<u8>), sums: Sums) -> bool {
+    /// Adds sums to an account in the present interval.
+    pub(super) fn add(&self, encode: impl FnOnce(&mut Vec<u8>), sums: Sums) -> Option<NewAccount> {
         static THREADS: AtomicUsize = AtomicUsize::new(0);
         thread_local!(static THREAD: usize = THREADS.fetch_add(1, Relaxed));
 
@@ -51,14 +58,18 @@ impl Tallies {
         key.clear();
         encode(key);
         // The clock is read under the lock, so nothing is added to an interval that the collector has taken.
-        let (accounts, key_bytes) = intervals.entry(present_interval().0).or_default();
+        let (interval, _) = present_interval();
+        let (accounts, key_bytes) = intervals.entry(interval).or_default();
         if let Some(present) = accounts.get_mut(&**key) {
             *present += sums;
-            return false;
+            return None;
         }
         accounts.insert(key[..].into(), sums);
         let had_room = mem::replace(key_bytes, *key_bytes + key.len()) < MAX_KEY_BYTES;
-        accounts.len() == MAX_SUMS || had_room && *key_bytes >= MAX_KEY_BYTES
+        Some(NewAccount {
+            interval,
+            fills_tally: accounts.len() == MAX_SUMS || had_room && *key_bytes >= MAX_KEY_BYTES,
+        })
     }
 
     /// Takes the sums of all intervals but the one that starts at `except`, joined over all threads.
@@ -108,7 +119,7 @@ mod tests {
                     key.extend(number.to_le_bytes());
                     key.resize(key_bytes, 0);
                 };
-                tallies.add(encode, Sums::REFUSAL)
+                tallies.add(encode, Sums::REFUSAL).unwrap().fills_tally
             };
             // An interval may end meanwhile.
             let added = (1..=2 * room).find(fills).unwrap();

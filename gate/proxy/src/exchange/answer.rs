@@ -184,10 +184,11 @@ fn count_data(data: &Bytes, exchange: &mut Exchange) {
 fn count(frame: &Frame<Bytes>, exchange: &mut Exchange, lease: &mut Lease) {
     if let Some(data) = frame.data_ref() {
         count_data(data, exchange);
-    } else if let Some(trailers) = frame
-        .trailers_ref()
-        .filter(|trailers| has_grpc_error(trailers))
-    {
+    } else if let Some(trailers) = frame.trailers_ref() {
+        exchange.grpc_status.read(trailers);
+        if !has_grpc_error(trailers) {
+            return;
+        }
         exchange.enrolment.count_late_error();
         exchange.count_grpc_error(exchange.status);
         if grpc::blames_endpoint(trailers) {

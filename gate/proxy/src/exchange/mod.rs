@@ -19,3 +19,4 @@ mod timeouts;
 pub(crate) mod treatment;
 pub(crate) mod unparsed;
 mod upgrade;
+mod usage;

@@ -106,8 +106,11 @@ pub(crate) fn handle(
                         .headers_mut()
                         .insert(CONNECTION, HeaderValue::from_static("close"));
                 }
-                if is_grpc && has_grpc_error(response.headers()) {
-                    exchange.count_grpc_error(status.as_u16());
+                if is_grpc {
+                    exchange.grpc_status.read(response.headers());
+                    if has_grpc_error(response.headers()) {
+                        exchange.count_grpc_error(status.as_u16());
+                    }
                 }
                 return finish(exchange, &method, status, Disposition::Admitted, response);
             }

@@ -24,7 +24,13 @@ use weir_gate_experiments::Enrolment;
 use weir_model::{names::clipped, requests::Route, usage::Sums};
 use weir_routing::host_name;
 
-use super::{cors, decision::plan::MAX_OVERRIDING_METHODS, outcome, refusal::ErrorResponse};
+use super::{
+    cors,
+    decision::plan::MAX_OVERRIDING_METHODS,
+    outcome,
+    refusal::ErrorResponse,
+    usage::{Completion, GrpcStatus},
+};
 use crate::{
     address::{self, Peer},
     cause::Cause,
@@ -96,6 +102,7 @@ pub(super) struct Exchange {
     verdict: Option<Disposition>,
     /// The status in the log, once the request is counted.
     pub(super) status: u16,
+    pub(super) grpc_status: GrpcStatus,
     line: Option<Line>,
     /// The target as it arrived, if the head no longer has it and `weir tail` or a header needs it.
     target: Option<Box<Uri>>,
@@ -144,6 +151,7 @@ impl Exchange {
             is_sent: false,
             is_ended_by_client: false,
             status: 0,
+            grpc_status: GrpcStatus::Absent,
             enrolment: Enrolment::default(),
             upload: None,
             body_read_at: None,
@@ -454,10 +462,21 @@ impl Exchange {
         }
     }
 
+    fn completion(&self) -> Completion {
+        if self.verdict == Some(Disposition::Admitted) {
+            Completion::of_response(self.status, self.grpc_status, self.cause())
+        } else if self.is_ended_by_client {
+            Completion::Abandoned
+        } else {
+            Completion::Neither
+        }
+    }
+
     /// Adds the request of an authenticated customer to the usage records.
     fn record_usage(&mut self) -> Option<()> {
         let usage = self.client.usage()?;
         let route = &self.policy.as_ref()?.requests.routes[self.route?];
+        let completion = self.completion();
         let sums = match self.verdict {
             Some(Disposition::Refused(
                 Reason::OverLimit
@@ -470,6 +489,8 @@ impl Exchange {
                 requests: 1,
                 failed: (self.status >= 500 && !self.is_ended_by_client).into(),
                 cost: route.cost.into(),
+                succeeded: (completion == Completion::Succeeded).into(),
+                abandoned: (completion == Completion::Abandoned).into(),
                 ..self.pass.tokens()
             },
             _ => return None,

@@ -6,13 +6,19 @@ use std::{
     path::Path,
 };
 
+use futures::{StreamExt as _, stream};
+use http::{HeaderMap, Response};
+use http_body::Frame;
+use http_body_util::StreamBody;
 use nix::sys::signal::Signal;
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::TcpListener;
 use weir_model::usage::{Record, Sums};
 
 use crate::gateway::{
     api::client::{Redis, file},
     recipes::site::add_keys,
-    support::{Backend, Gate, Received, answer, until},
+    support::{Backend, Body, Client, Gate, Raw, Received, answer, free_address, request, until},
 };
 
 fn recording(requests: &str) -> Gate {
@@ -31,6 +37,7 @@ fn totals(file: &Path) -> (Vec<String>, usize) {
             subject,
             time,
             data,
+            weirmark,
             ..
         }) = serde_json::from_str(line)
         else {
@@ -38,6 +45,10 @@ fn totals(file: &Path) -> (Vec<String>, usize) {
             continue;
         };
         assert!(time.ends_with("0Z"), "{line}");
+        if weirmark.is_some() {
+            assert_eq!(data.sums, Sums::default());
+            continue;
+        }
         *totals
             .entry(format!(
                 "{subject} {} {}",
@@ -55,7 +66,9 @@ fn totals(file: &Path) -> (Vec<String>, usize) {
                 sums.refused,
                 sums.cost,
                 sums.tokens,
-                sums.estimated_tokens
+                sums.estimated_tokens,
+                sums.succeeded,
+                sums.abandoned
             ]
         )
     };
@@ -116,9 +129,9 @@ async fn requests_count_by_their_outcome_also_beyond_all_limits() {
     assert_eq!(
         totals_after_stop(gate).await,
         [
-            "keys/a\"b - all [3, 1, 1, 6, 140, 0]",
-            "keys/large gold all [2, 0, 0, 4, 79, 9]",
-            "keys/proxied - all [1, 0, 0, 2, 0, 0]"
+            "keys/a\"b - all [3, 1, 1, 6, 140, 0, 2, 0]",
+            "keys/large gold all [2, 0, 0, 4, 79, 9, 2, 0]",
+            "keys/proxied - all [1, 0, 0, 2, 0, 0, 1, 0]"
         ]
     );
 }
@@ -149,10 +162,10 @@ async fn a_call_with_a_ticket_is_recorded_as_its_ticket_ends() {
     assert_eq!(
         totals_after_stop(gate).await,
         [
-            "open - send [1, 0, 0, 1, 30, 30]",
-            "plain gold send [1, 0, 0, 3, 5, 0]",
-            "refused - send [0, 0, 1, 0, 0, 0]",
-            "settled - send [1, 0, 0, 1, 7, 0]"
+            "open - send [1, 0, 0, 1, 30, 30, 1, 0]",
+            "plain gold send [1, 0, 0, 3, 5, 0, 1, 0]",
+            "refused - send [0, 0, 1, 0, 0, 0, 0, 0]",
+            "settled - send [1, 0, 0, 1, 7, 0, 1, 0]"
         ]
     );
 }
@@ -189,7 +202,11 @@ async fn a_full_disk_and_a_rotation_lose_no_record() {
         rows().len() == CUSTOMERS
     })
     .await;
-    assert!(rows().iter().all(|row| row.ends_with("[1, 0, 0, 1, 0, 0]")));
+    assert!(
+        rows()
+            .iter()
+            .all(|row| row.ends_with("[1, 0, 0, 1, 0, 0, 1, 0]"))
+    );
     assert!(files.iter().all(|file| !totals(file).0.is_empty()));
     assert_eq!(gate.metric("weir_usage_lost_total").await, 0.0);
 }
@@ -205,6 +222,160 @@ async fn a_request_that_its_own_deadline_ends_has_not_failed() {
     assert_eq!(gate.get("/", &headers).await.status, 504);
     assert_eq!(
         totals_after_stop(gate).await,
-        ["keys/acme - all [1, 0, 0, 1, 0, 0]"]
+        ["keys/acme - all [1, 0, 0, 1, 0, 0, 0, 1]"]
     );
+}
+
+/// Starts a gate in front of an endpoint, with a key for each customer.
+async fn selling(endpoint: &str, customers: &[&str]) -> Gate {
+    let gate = recording(&format!(
+        "version = 2\n[[auth]]\nname = 'keys'\napi_keys = {{}}\n[[service]]\nname = 'api'\nendpoints = '{endpoint}'\n\
+         [[route]]\nname = 'all'\npath = '/'\nservice = 'api'\nauth = 'keys'"
+    ));
+    add_keys(
+        &gate,
+        "keys",
+        &Vec::from_iter(customers.iter().map(|&name| (name, None))),
+    );
+    gate.start().await
+}
+
+/// Returns the row of one request that has not failed.
+fn row(customer: &str, [succeeded, abandoned]: [u8; 2]) -> String {
+    format!("keys/{customer} - all [1, 0, 0, 1, 0, 0, {succeeded}, {abandoned}]")
+}
+
+#[tokio::test]
+async fn a_success_is_a_good_status_that_the_service_did_not_break_off() {
+    let response = |status, length| {
+        format!("HTTP/1.1 {status} -\r\nconnection: close\r\ncontent-length: {length}\r\n\r\nab")
+    };
+    // Each case has the service's bytes, and true if the client leaves first.
+    let cases = [
+        ("broken", response(200, 9), false, [0, 0]),
+        ("gone-early", String::new(), true, [0, 1]),
+        ("gone-late", response(200, 9), true, [1, 0]),
+        ("missing", response(404, 2), false, [0, 0]),
+        ("moved", response(302, 2), false, [1, 0]),
+    ];
+    let address = free_address();
+    let service = TcpListener::bind(address).await.unwrap();
+    let gate = selling(
+        &format!("http://{address}"),
+        &cases.each_ref().map(|case| case.0),
+    )
+    .await;
+    for (customer, response, leaves, _) in &cases {
+        let head = format!(
+            "GET / HTTP/1.1\r\nhost: a\r\nconnection: close\r\nx-api-key: key-of-{customer}\r\n\r\n"
+        );
+        let mut client = Raw::send(gate.http, head).await;
+        let mut link = Raw(BufReader::new(service.accept().await.unwrap().0));
+        link.0.fill_buf().await.unwrap();
+        if !response.is_empty() {
+            link.write(response).await;
+            client.0.fill_buf().await.unwrap();
+        }
+        if *leaves {
+            drop(client);
+            link.rest().await;
+        } else {
+            link.0.shutdown().await.unwrap();
+            client.rest().await;
+        }
+    }
+    assert_eq!(
+        totals_after_stop(gate).await,
+        cases.map(|(customer, .., sums)| row(customer, sums))
+    );
+}
+
+#[tokio::test]
+async fn a_response_in_grpc_succeeds_only_with_the_status_ok() {
+    const GRPC: (&str, &str) = ("content-type", "application/grpc");
+    let backend = Backend::with(async |request: Received| {
+        let status = |code: &str| {
+            HeaderMap::from_iter([("grpc-status".parse().unwrap(), code.parse().unwrap())])
+        };
+        let streaming = |trailers: Option<HeaderMap>| {
+            let frames = stream::iter(trailers.map(Frame::trailers)).chain(stream::pending());
+            let body = Body::new(StreamBody::new(frames.map(Ok)));
+            Response::builder()
+                .header(GRPC.0, GRPC.1)
+                .body(body)
+                .unwrap()
+        };
+        let mut plain = answer(200, "");
+        match request.target.split_once('-') {
+            Some(("/trailers", code)) => return streaming(Some(status(code))),
+            Some(("/left", _)) => return streaming(None),
+            Some((_, code)) => *plain.headers_mut() = status(code),
+            None => {}
+        }
+        plain
+    })
+    .await;
+    let cases = [
+        ("head-0", [1, 0]),
+        ("head-5", [0, 0]),
+        ("left-stream", [0, 1]),
+        ("plain", [1, 0]),
+        ("trailers-0", [1, 0]),
+        ("trailers-13", [0, 0]),
+        ("trailers-5", [0, 0]),
+    ];
+    let gate = selling(
+        &format!("h2c://{}", backend.address),
+        &cases.map(|case| case.0),
+    )
+    .await;
+    for (customer, _) in cases {
+        let key = format!("key-of-{customer}");
+        let call = request(
+            "POST",
+            &format!("/{customer}"),
+            &[GRPC, ("x-api-key", &key)],
+            "",
+        );
+        let mut client = Client::http2(gate.http).await;
+        match customer {
+            "left-stream" => drop(client.open(call).await.unwrap()),
+            _ => drop(client.send(call).await),
+        }
+    }
+    assert_eq!(
+        totals_after_stop(gate).await,
+        cases.map(|(customer, sums)| row(customer, sums))
+    );
+}
+
+#[tokio::test]
+async fn the_first_call_leaves_a_line_at_once_and_only_an_orderly_end_closes_the_source() {
+    for (fields, signal, expected) in [
+        ("customer acme", Signal::SIGKILL, &["1 -"][..]),
+        ("customer acme hold 1h", Signal::SIGKILL, &["1 alive"]),
+        ("customer acme", Signal::SIGTERM, &["1 -", "2 closed"]),
+        ("cost 1", Signal::SIGTERM, &[]),
+    ] {
+        // A busy disk must not delay the first line.
+        let memory = tempfile::tempdir_in("/dev/shm").unwrap();
+        let path = memory.path().join("usage.log");
+        let mut gate = recording(&file(&[]))
+            .set_text("log.usage", path.display())
+            .start()
+            .await;
+        Redis::to(&gate)
+            .await
+            .call(format!("WEIR.TAKE send {fields}"))
+            .await;
+        gate.signal(signal);
+        gate.ended().await;
+        let text = fs::read_to_string(path).unwrap();
+        let lines = text.lines().map(|line| {
+            let record: Record<'_> = serde_json::from_str(line).unwrap();
+            assert_eq!((&*record.subject, record.weirformat), ("acme", Some(2)));
+            format!("{} {}", record.id, record.weirmark.unwrap_or("-".into()))
+        });
+        assert_eq!(Vec::from_iter(lines), expected, "{fields}");
+    }
 }
