@@ -66,6 +66,7 @@ fn row(one: &OverrideReport) -> Markup {
         td {
             @if one.is_suspension { span.warn { "suspended" } }
             @if let Some(plan) = &one.plan { "plan " (name(plan)) }
+            @if let Some(day) = one.month_starts { "months from day " (day) }
             @if let (Some(limit), Some(numbers)) = (&one.limit, &one.numbers) { (name(limit)) ": " (numbers) }
         }
         @match one.ends_at_ms {

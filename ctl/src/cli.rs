@@ -5,6 +5,7 @@ mod ban;
 mod customer;
 mod experiment;
 mod help;
+mod import;
 mod key;
 mod questions;
 mod register;
@@ -22,11 +23,12 @@ pub(crate) use self::{
     customer::{CustomerCommand, Customers, SetOverrides, UnsetOverrides},
     experiment::{ExperimentCommand, Experiments, Plan, Rollout},
     help::{GROUPS, parse},
+    import::Import,
     key::{AddKey, KeyCommand, Keys},
-    questions::{Explain, Explained, LimitsCommand},
+    questions::{Explain, Explained, LimitsCommand, is_method},
     register::RegisterArguments,
     tail::Tail,
-    usage::{Month, Usage},
+    usage::{Division, Month, Usage},
 };
 use crate::{address::Address, source::Source};
 
@@ -157,7 +159,7 @@ pub(crate) enum Command {
     Bans,
     /// Compare limits, backends or timeouts on real users.
     Experiment(Experiments),
-    /// Add, list or revoke the API keys that gates accept.
+    /// Add, import, list or revoke the API keys that gates accept.
     #[command(after_help = "Example: weir key add partners acme --plan gold --scopes orders")]
     Key(Keys),
     /// Change or show the plan and the limits of one customer, without a new requests file.

@@ -15,6 +15,7 @@ mod log_time;
 mod number;
 mod records_file;
 mod replay;
+mod sheet;
 mod source;
 mod table;
 mod top;

@@ -78,6 +78,14 @@ impl<T: json_lines::Record> RecordsFile<T> {
         &self,
         change: impl FnOnce(&mut Vec<T>) -> anyhow::Result<R>,
     ) -> anyhow::Result<R> {
+        self.change_if(|records| Ok((change(records)?, true)))
+    }
+
+    /// Does the same, but leaves the file alone unless `change` also returns true.
+    pub(crate) fn change_if<R>(
+        &self,
+        change: impl FnOnce(&mut Vec<T>) -> anyhow::Result<(R, bool)>,
+    ) -> anyhow::Result<R> {
         // The directory is locked, since both files may be replaced.
         let directory = self
             .records
@@ -88,8 +96,10 @@ impl<T: json_lines::Record> RecordsFile<T> {
             File::open(directory.unwrap_or(Path::new("."))).with_context(cannot_write)?;
         directory.lock().with_context(cannot_write)?;
         let mut records = self.read()?;
-        let result = change(&mut records)?;
-        self.write(&records).with_context(cannot_write)?;
+        let (result, is_changed) = change(&mut records)?;
+        if is_changed {
+            self.write(&records).with_context(cannot_write)?;
+        }
         Ok(result)
     }
 
@@ -97,14 +107,15 @@ impl<T: json_lines::Record> RecordsFile<T> {
     /// which the gate can read.
     fn write(&self, records: &[T]) -> std::io::Result<()> {
         let model = fs::metadata(&self.records).or_else(|_| fs::metadata(&self.requests))?;
-        durable::replace_with(
-            &self.records,
-            json_lines::format(records).as_bytes(),
-            |file| {
-                // Only root may give a file away.
-                let _ = fchown(file, Some(model.uid()), Some(model.gid()));
-                file.set_permissions(model.permissions())
-            },
-        )
+        let text = json_lines::format(records);
+        // No gate would read a larger file.
+        if text.len() as u64 > self.kind.max_bytes() {
+            return Err(std::io::ErrorKind::FileTooLarge.into());
+        }
+        durable::replace_with(&self.records, text.as_bytes(), |file| {
+            // Only root may give a file away.
+            let _ = fchown(file, Some(model.uid()), Some(model.gid()));
+            file.set_permissions(model.permissions())
+        })
     }
 }

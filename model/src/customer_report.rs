@@ -16,6 +16,8 @@ pub struct CustomerReport {
     /// True if all its requests are refused.
     #[serde(rename = "suspended")]
     pub is_suspended: bool,
+    /// The day on which its monthly quotas begin, if an override names one.
+    pub month_starts: Option<u8>,
     /// Its overrides that have not ended.
     pub overrides: Vec<OverrideReport>,
     /// The limits whose `per` has the customer.
@@ -34,7 +36,7 @@ pub enum PlanSource {
     ApiKey,
 }
 
-/// An override. It has a plan, a suspension, or a limit with numbers.
+/// An override. It has a plan, a suspension, a limit with numbers, or the first day of a month.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct OverrideReport {
     /// The customer's name.
@@ -48,6 +50,8 @@ pub struct OverrideReport {
     pub limit: Option<String>,
     /// The numbers of that limit, as in a file.
     pub numbers: Option<String>,
+    /// The day on which it lets monthly quotas begin.
+    pub month_starts: Option<u32>,
     /// The operator who has set it; empty if that is unknown.
     pub author: String,
     /// The operator's note, which may be empty.

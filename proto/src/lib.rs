@@ -11,6 +11,7 @@ pub mod bans;
 pub mod coordination;
 mod error;
 pub mod gate;
+pub mod import;
 pub mod locks;
 mod overrides;
 pub mod partitions;

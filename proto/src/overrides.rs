@@ -14,6 +14,7 @@ impl v1::Override {
         let setting = match &stored.setting {
             Setting::Plan(plan) => r#override::Setting::Plan(plan.to_string()),
             Setting::Suspension => r#override::Setting::Suspended(true),
+            Setting::MonthStarts(day) => r#override::Setting::MonthStarts((*day).into()),
             Setting::Limit(name, numbers) => r#override::Setting::Limit(v1::LimitOverride {
                 name: name.to_string(),
                 numbers: numbers.to_string(),
@@ -26,6 +27,28 @@ impl v1::Override {
             ends_at_ms: stored.ends_at_ms,
             author: stored.author.to_string(),
             ignored: misfit.map(|misfit| misfit.to_string()),
+            verbatim: false,
+        }
+    }
+
+    pub(crate) fn requested<'a>(&'a self, author: &'a str) -> RequestedOverride<'a> {
+        RequestedOverride {
+            customer: &self.customer,
+            is_verbatim: self.verbatim,
+            setting: match &self.setting {
+                Some(r#override::Setting::Plan(plan)) => Some(RequestedSetting::Plan(plan)),
+                Some(r#override::Setting::Suspended(true)) => Some(RequestedSetting::Suspension),
+                Some(r#override::Setting::Limit(v1::LimitOverride { name, numbers })) => {
+                    Some(RequestedSetting::Limit { name, numbers })
+                }
+                Some(r#override::Setting::MonthStarts(day)) => {
+                    Some(RequestedSetting::MonthStarts(*day))
+                }
+                Some(r#override::Setting::Suspended(false)) | None => None,
+            },
+            author,
+            reason: &self.reason,
+            ends_at_ms: self.ends_at_ms,
         }
     }
 }
@@ -54,6 +77,10 @@ impl From<v1::Override> for OverrideReport {
                 numbers: Some(limit.numbers),
                 ..common
             },
+            Some(r#override::Setting::MonthStarts(day)) => Self {
+                month_starts: Some(day),
+                ..common
+            },
             None => common,
         }
     }
@@ -80,20 +107,7 @@ impl v1::SetOverridesRequest {
     /// Returns the requested overrides.
     pub fn requested(&self) -> impl Iterator<Item = RequestedOverride<'_>> {
         let author = self.author.as_ref().map_or("", |author| &author.name);
-        self.overrides.iter().map(move |one| RequestedOverride {
-            customer: &one.customer,
-            setting: match &one.setting {
-                Some(r#override::Setting::Plan(plan)) => Some(RequestedSetting::Plan(plan)),
-                Some(r#override::Setting::Suspended(true)) => Some(RequestedSetting::Suspension),
-                Some(r#override::Setting::Limit(v1::LimitOverride { name, numbers })) => {
-                    Some(RequestedSetting::Limit { name, numbers })
-                }
-                Some(r#override::Setting::Suspended(false)) | None => None,
-            },
-            author,
-            reason: &one.reason,
-            ends_at_ms: one.ends_at_ms,
-        })
+        self.overrides.iter().map(move |one| one.requested(author))
     }
 }
 
@@ -106,6 +120,7 @@ impl v1::UnsetOverridesRequest {
             limits: &self.limits,
             plan: self.plan,
             suspension: self.suspension,
+            month_starts: self.month_starts,
             all: self.all,
         }
     }

@@ -8,6 +8,7 @@ impl Row for Override {
     const DIRECTORY: &'static str = path::CUSTOMERS;
     /// The overrides of a customer share a shard, so shards fill less evenly than those of bans.
     const MAX_PER_SHARD: usize = 1_024;
+    const NEWEST_FORMAT: u32 = 2;
 
     type Key = Box<str>;
 
@@ -21,6 +22,10 @@ impl Row for Override {
 
     fn origin(&self) -> &str {
         self.setting.subject()
+    }
+
+    fn format(&self) -> u32 {
+        if self.is_extended() { 2 } else { 1 }
     }
 
     fn ends_at_ms(&self) -> u64 {

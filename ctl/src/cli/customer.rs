@@ -2,9 +2,9 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use clap::{ArgGroup, Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand, value_parser};
 
-use super::key::lifetime;
+use super::{import::Import, key::lifetime};
 
 #[derive(Args, Debug)]
 pub(crate) struct Customers {
@@ -21,6 +21,7 @@ pub(crate) enum CustomerCommand {
     #[command(
         after_help = "Examples:\n  weir customer set partners/acme --plan gold\n  \
                       weir customer set partners/acme --limit exports=\"250k requests/month\" --for 30day\n  \
+                      weir customer set partners/acme --month-starts 17\n  \
                       weir customer set partners/acme --suspend --reason \"unpaid invoice\"\n\n\
                       A quota keeps its count when its numbers change."
     )]
@@ -28,6 +29,14 @@ pub(crate) enum CustomerCommand {
     /// Remove overrides of a customer.
     #[command(after_help = "Example: weir customer unset partners/acme --limit exports")]
     Unset(UnsetOverrides),
+    /// Set the overrides of many customers, from CSV or JSON lines.
+    #[command(
+        after_help = "Example: weir customer import customers.csv --dry-run\n\n\
+                      The columns are customer, and any of plan, suspended, month_starts, reason, ends_at_ms, and\n\
+                      limit with one of rate, quota, concurrent and unlimited.\n\
+                      A file with a wrong row changes nothing. The same command finishes an interrupted import."
+    )]
+    Import(Import),
     /// Show a customer's plan, its overrides, and its use of each limit. This needs a running gate.
     #[command(after_help = "Example: weir customer show partners/acme")]
     Show {
@@ -49,7 +58,7 @@ pub(crate) struct SetOverrides {
     /// The customer as AUTH/NAME, or as the calls of actions name it.
     #[arg(value_name = "CUSTOMER")]
     pub(crate) customer: String,
-    /// A plan that replaces the one of the customer's tokens, keys and calls.
+    /// A plan that replaces the one of the customer's tokens, keys and calls. "default" selects the limits' own numbers.
     #[arg(long, value_name = "PLAN", group = "settings")]
     pub(crate) plan: Option<String>,
     /// The numbers for one limit, as a plan has them in the file, or "unlimited". It may be repeated.
@@ -58,6 +67,12 @@ pub(crate) struct SetOverrides {
     /// Refuse all requests of the customer with 403, and all its calls.
     #[arg(long, group = "settings")]
     pub(crate) suspend: bool,
+    /// The day from 1 to 31 on which the customer's monthly quotas begin. A shorter month takes its last day.
+    #[arg(long, value_name = "DAY", value_parser = value_parser!(u32).range(1..=31), group = "settings")]
+    pub(crate) month_starts: Option<u32>,
+    /// Accept a customer of calls whose name looks like a misspelt AUTH/NAME.
+    #[arg(long)]
+    pub(crate) verbatim: bool,
     /// The time after which these overrides end, in s, min, h or day, such as 30day.
     #[arg(long = "for", value_name = "DURATION", value_parser = lifetime)]
     pub(crate) lifetime: Option<Duration>,
@@ -81,6 +96,9 @@ pub(crate) struct UnsetOverrides {
     /// End the suspension.
     #[arg(long, group = "settings")]
     pub(crate) suspend: bool,
+    /// Let the customer's monthly quotas begin on the first day again.
+    #[arg(long, group = "settings")]
+    pub(crate) month_starts: bool,
     /// Remove all overrides of the customer.
     #[arg(long, group = "settings")]
     pub(crate) all: bool,

@@ -5,6 +5,8 @@ use std::{path::PathBuf, time::Duration};
 use clap::{Args, Subcommand};
 use weir_language::quantity;
 
+use super::import::Import;
+
 #[derive(Args, Debug)]
 pub(crate) struct Keys {
     /// The requests file of `weir gate`, instead of a fleet. The keys of edge.toml are in edge.keys.
@@ -23,6 +25,11 @@ pub(crate) enum KeyCommand {
                       weir key add partners acme --file edge.toml   for `weir gate edge.toml`"
     )]
     Add(AddKey),
+    /// Store the keys that customers have already, from CSV or JSON lines.
+    #[command(after_help = "Example: weir key import keys.csv --dry-run\n\n\
+                      The columns are auth, customer and key, and optionally plan, scopes and expires.\n\
+                      A file with a wrong row changes nothing. The same command finishes an interrupted import.")]
+    Import(Import),
     /// List the API keys with their ids.
     #[command(after_help = "Example: weir key list --json | jq '.keys[].customer'")]
     List,
@@ -49,7 +56,7 @@ pub(crate) struct AddKey {
     /// The customer's name. A customer may have several keys, which share its limits.
     #[arg(value_name = "CUSTOMER")]
     pub(crate) customer: String,
-    /// A plan that a limit has.
+    /// A plan that a limit has, or "default" for the limits' own numbers.
     #[arg(long, value_name = "PLAN")]
     pub(crate) plan: Option<String>,
     /// The scopes that the key grants, separated by commas.

@@ -113,12 +113,14 @@ fn run_for_requests(file: &Source, text: &str, json: bool) -> anyhow::Result<Exi
     if outcome.value.is_some() && text.len() as u64 > MAX_FLEET_BYTES {
         outcome.problems.push(too_large(text.len(), "weir gate"));
     }
-    if outcome.value.is_some() {
+    if let Some(content) = &outcome.value {
         let lacks_routes = !requests::is_requests_file(text);
         outcome
             .problems
             .extend(lacks_routes.then(|| at_start(Severity::Warning, ONLY_REQUEST_LIMITS)));
-        outcome.problems.extend(other_kinds::beside_requests(file));
+        outcome
+            .problems
+            .extend(other_kinds::beside_requests(file, content));
     }
     let report = || RequestsReport {
         file: file.to_string(),

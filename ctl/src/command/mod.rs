@@ -13,6 +13,7 @@ mod explain;
 mod gates;
 mod heavy_keys;
 mod history;
+mod import;
 mod key;
 mod limits;
 mod lock;

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt};
 
 use serde::Serialize;
 use weir_model::requests::{
-    Allowance, Credential, Flag, PrefixLengths, RequestLimit, Requests, Route, Source,
+    Allowance, Credential, Flag, Minimum, PrefixLengths, RequestLimit, Requests, Route, Source,
 };
 
 use crate::table::{Align, Cell, Table, output_has_colour};
@@ -190,7 +190,22 @@ fn notes(limit: &RequestLimit) -> Vec<String> {
     }
     notes.extend((limit.prefix != PrefixLengths::CLIENT).then(|| format!("by /{v4} and /{v6}")));
     notes.extend(limit.notes());
+    notes.extend(limit.minimum.as_ref().map(minimum));
     notes
+}
+
+/// Describes a minimum, such as `minimum of 5% per customer, gold: 30%`.
+fn minimum(minimum: &Minimum) -> String {
+    let per = Vec::from_iter(minimum.per.iter().map(ToString::to_string)).join(",");
+    let plans = minimum
+        .plans
+        .iter()
+        .map(|(plan, part)| format!(", {plan}: {part}"));
+    format!(
+        "minimum of {} per {per}{}",
+        minimum.part,
+        String::from_iter(plans)
+    )
 }
 
 fn table<const N: usize>(names: [&'static str; N]) -> Table {

@@ -1,19 +1,23 @@
 //! Requests files and API keys: with the command alone, and with ZooKeeper, nodes and gates.
 
 mod ab_tests;
+mod ab_users;
 mod absent;
 mod actions;
 mod backups;
+mod billing;
 mod distance;
 mod experiments;
 mod figures;
 mod files;
 mod gates;
+mod imports;
 mod key_table;
 mod keys;
 mod losses;
 mod messages;
 mod overrides;
+mod plans;
 mod questions;
 mod recovery;
 mod rejected;

@@ -18,7 +18,7 @@ use super::{
 };
 
 /// Returns a file whose route `/closed` marks requests with their plan.
-fn file() -> String {
+pub(super) fn file() -> String {
     document(service(), "1").replace("{customer}", "plan:{plan}")
         + "[[route]]\nname = 'export'\npath = '/export'\nservice = 'echo'\nauth = 'partners'\n\
            [[action]]\nname = 'sms'\n\

@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use aws_lc_rs::digest::{SHA256, digest};
+use weir_language::requests::Catalog;
 use weir_model::requests::ApiKey;
 use weir_system::unix_time;
 
@@ -69,6 +70,21 @@ impl ApiKeys {
             );
         }
         plans
+    }
+
+    /// Returns warnings about keys whose plan or `[[auth]]` a document lacks. It looks at all keys.
+    pub fn mismatches(&self, catalog: &Catalog<'_>) -> Vec<String> {
+        let shards = Vec::from_iter((0..=u8::MAX).map(|index| Arc::clone(&self.0.load(index))));
+        let owners = || {
+            shards
+                .iter()
+                .flat_map(|shard| shard.iter())
+                .map(|key| &key.owner)
+        };
+        let plans =
+            catalog.warn_of_unknown_plans(owners().filter_map(|owner| owner.plan.as_deref()));
+        let auths = catalog.warn_of_unknown_auths(owners().map(|owner| &*owner.auth));
+        plans.into_iter().chain(auths).collect()
     }
 
     fn find(&self, key: &[u8]) -> Option<Stored> {

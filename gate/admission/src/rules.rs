@@ -9,7 +9,7 @@ use std::{
 
 use http::{HeaderMap, HeaderValue, header::ACCEPT_ENCODING, request::Parts};
 use weir_gate_experiments::{Condition, Enrolment, Entrance, Moment, Overlay};
-use weir_model::requests::{Per, RequestFacts as _, Route, Terms};
+use weir_model::requests::{Per, RequestFacts as _, Route, Setting, Terms};
 
 use crate::{
     action_rules::ActionRules,
@@ -213,9 +213,14 @@ impl Rules {
         }
     }
 
-    /// Returns the plan that an override names, unless the policy no longer has it.
-    pub(crate) fn overriding_plan<'a>(&self, terms: Terms<'a>) -> Option<&'a str> {
-        terms.plan().filter(|plan| self.names.plans.contains(*plan))
+    /// Returns the plan that an override names, unless the policy no longer has it; `Some(None)` if it selects the
+    /// limits' own numbers.
+    pub(crate) fn overriding_plan<'a>(&self, terms: Terms<'a>) -> Option<Option<&'a str>> {
+        match terms.plan()? {
+            plan if self.names.plans.contains(plan) => Some(Some(plan)),
+            Setting::DEFAULT_PLAN => Some(None),
+            _ => None,
+        }
     }
 
     /// Returns the overrides of a client, and gives it the plan that they name.
@@ -228,7 +233,7 @@ impl Rules {
         };
         let overrides = self.admission.overrides().of_identity(identity);
         if let Some(plan) = self.overriding_plan(overrides.terms()) {
-            Arc::make_mut(identity).plan = Some(plan.to_owned());
+            Arc::make_mut(identity).plan = plan.map(str::to_owned);
         }
         overrides
     }

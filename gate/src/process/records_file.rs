@@ -6,12 +6,17 @@ use std::{convert::Infallible, io, path::Path, sync::Arc, time::Duration};
 use tokio::{task::spawn_blocking, time::sleep};
 use tracing::{error, info, warn};
 use weir_admission::Admission;
-use weir_language::{FileKind, decoded, json_lines};
-use weir_model::requests::{ApiKey, Override};
+use weir_language::{FileKind, decoded, json_lines, requests::Catalog};
+use weir_model::{
+    names::printable,
+    requests::{ApiKey, Override},
+};
+use weir_proxy::Gateway;
 use weir_system::{
     bounded,
     follow::{Follower, Stamp, Wait},
     rejections::FileState,
+    unix_ms,
 };
 
 /// Time between two looks at the file.
@@ -57,12 +62,12 @@ impl<T: json_lines::Record> RecordsFile<T> {
     pub(crate) fn follow(
         &'static self,
         requests: &Path,
-        admission: Admission,
+        gateway: Gateway,
     ) -> impl Future<Output = Infallible> + use<T> {
         let path = requests.with_extension(self.extension);
         let mut follower = Follower::new(Stamp::of(&path));
         let state = Arc::new(FileState::new(&path));
-        self.load(&path, &state, &admission);
+        self.load(&path, &state, &gateway);
         async move {
             loop {
                 sleep(POLL_INTERVAL).await;
@@ -71,10 +76,10 @@ impl<T: json_lines::Record> RecordsFile<T> {
                     if now.is_none() {
                         warn!(file = %path.display(), "the file is gone, and with it all {}", self.content);
                     }
-                    let (path, admission) = (path.clone(), admission.clone());
+                    let (path, gateway) = (path.clone(), gateway.clone());
                     let state = state.clone();
                     // A large file would delay the counters.
-                    let _ended = spawn_blocking(move || self.load(&path, &state, &admission)).await;
+                    let _ended = spawn_blocking(move || self.load(&path, &state, &gateway)).await;
                 }
             }
         }
@@ -89,7 +94,7 @@ impl<T: json_lines::Record> RecordsFile<T> {
         }
     }
 
-    fn load(&self, path: &Path, state: &FileState, admission: &Admission) {
+    fn load(&self, path: &Path, state: &FileState, gateway: &Gateway) {
         let file = path.display();
         let read = self.read(path);
         // The parser's message may quote a key that was pasted into the file.
@@ -102,7 +107,8 @@ impl<T: json_lines::Record> RecordsFile<T> {
         match read {
             Ok(records) => {
                 let count = records.len();
-                (self.put_in_force)(admission, records);
+                (self.put_in_force)(gateway.admission(), records);
+                warn_of_mismatches(gateway);
                 if path.exists() {
                     info!(%file, count, "{} in force", self.content);
                 }
@@ -111,5 +117,21 @@ impl<T: json_lines::Record> RecordsFile<T> {
                 error!(%file, %error, "cannot read the {}; keeping the last ones", self.content)
             }
         }
+    }
+}
+
+/// Logs the keys and overrides that do not fit the document in force. It looks at all of them.
+pub(super) fn warn_of_mismatches(gateway: &Gateway) {
+    let Some(document) = gateway.document() else {
+        return;
+    };
+    let catalog = Catalog::new(&document.requests);
+    let mut warnings = gateway.admission().api_keys().mismatches(&catalog);
+    let shards = gateway.admission().overrides().shards();
+    let overrides = shards.iter().flat_map(|shard| shard.iter());
+    let now_ms = unix_ms();
+    warnings.extend(catalog.warn_of_misfits(overrides.filter(|one| one.lasts_at(now_ms))));
+    for warning in warnings {
+        warn!("{}", printable(&warning));
     }
 }

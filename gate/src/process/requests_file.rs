@@ -19,6 +19,7 @@ use weir_system::{
     rejections::FileState,
 };
 
+use super::records_file::warn_of_mismatches;
 use super::system::read_checked;
 use crate::versions::Versions;
 
@@ -87,6 +88,7 @@ impl RequestsFile {
             let Some((state, path)) = followed else {
                 return;
             };
+            warn_of_mismatches(&gateway);
             let mut follower = self.follower;
             loop {
                 thread::sleep(POLL_INTERVAL);
@@ -112,6 +114,7 @@ fn load(path: &Path, state: &FileState, scope: Scope, gateway: &Gateway, version
                 note_version(&before.requests, gateway, versions);
             }
             info!("{name} has changed; revision {} is in force", version + 1);
+            warn_of_mismatches(gateway);
         }
         Err(_) => error!("{name} cannot be used; revision {version} stays in force"),
     }

@@ -2,6 +2,7 @@
 
 mod answer;
 mod files;
+mod no_fleet;
 mod socket;
 mod text;
 

@@ -27,7 +27,7 @@ use weir_proto::{
     },
 };
 
-use super::answer::answer;
+use super::{answer::answer, no_fleet::NoFleet};
 use crate::{judging, parts::RunningGate};
 
 /// The pause between two attempts to take over the socket of another gate.
@@ -61,6 +61,7 @@ pub(crate) async fn listen(path: PathBuf, parts: Arc<RunningGate>) {
     if let Err(error) = Server::builder()
         .add_service(service)
         .add_service(experiments)
+        .add_service(NoFleet)
         .serve_with_incoming(incoming)
         .await
     {

@@ -176,6 +176,9 @@ fn shards_are_stable_and_fill_evenly() {
 fn a_wrong_record_is_named_with_its_line() {
     for fields in [
         r#""limit":"a""#,
+        r#""month_starts":0"#,
+        r#""month_starts":257"#,
+        r#""month_starts":1,"plan":"a""#,
         r#""plan":"a","suspended":true"#,
         r#""limit":"a","rate":"fast""#,
         r#""plan":"a","ends":5"#,
@@ -199,15 +202,16 @@ proptest! {
         period in select(&["", "/s", "/100ms", "/90s", "/15min", "/week", "/31day", "/month"][..]),
         text in ".*",
         ends_at_ms: Option<u64>,
+        day in Setting::DAYS,
     ) {
         let line = format!(r#"{{"customer":"a","limit":"b","{kind}":"{amount}{period}"}}"#);
         let parsed = json_lines::parse::<Override>(&line).unwrap_or_default();
         let settings = parsed.into_iter().map(|one| one.setting);
-        let settings = settings.chain([Setting::Suspension, Setting::Plan(text.as_str().into())]);
+        let settings = settings.chain([Setting::Suspension, Setting::MonthStarts(day), Setting::Plan(text.as_str().into())]);
         let all = Vec::from_iter(settings.map(|setting| Override {
             reason: text.as_str().into(),
             ends_at_ms,
-            ..of(text.trim(), setting)
+            ..of(&text, setting)
         }));
         let lines = json_lines::format(&all);
         let stored = lines.lines().map(|line| serde_json::from_str::<Override>(line).unwrap());

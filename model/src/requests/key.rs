@@ -5,6 +5,7 @@
 //! older host keeps the record as it is, and never accepts the key.
 
 use alloc::{
+    collections::BTreeSet,
     format,
     string::{String, ToString},
     vec::Vec,
@@ -13,12 +14,12 @@ use alloc::{
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use thiserror::Error;
 
-use super::{auth::Credential, document::Requests};
+use super::{auth::Credential, document::Requests, overrides::Setting};
 
 /// Maximum number of API keys of a fleet, or in a file. Further ones are refused.
 pub const MAX_KEYS: usize = 100_000;
 /// Maximum length of a customer's name, a plan or a scope.
-const MAX_NAME_BYTES: usize = 128;
+pub const MAX_NAME_BYTES: usize = 128;
 /// Number of leading bytes of the hash that identify a key for operators.
 const ID_BYTES: usize = 6;
 /// The text between the name of the `[[auth]]` and the end of a key.
@@ -190,6 +191,13 @@ impl ApiKey {
     #[must_use]
     pub fn belongs_to(&self, name: &str) -> bool {
         name.split_once('/') == Some((&self.auth, &self.customer))
+    }
+
+    /// Removes [`Setting::DEFAULT_PLAN`], unless it is one of a document's `plans`.
+    pub fn resolve_default_plan(&mut self, plans: &BTreeSet<&str>) {
+        self.plan.take_if(|plan| {
+            plan == Setting::DEFAULT_PLAN && !plans.contains(Setting::DEFAULT_PLAN)
+        });
     }
 
     /// Checks that the key has a meaning in a document, and may be added to a number of `stored` ones.

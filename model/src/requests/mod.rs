@@ -9,6 +9,7 @@ mod change;
 mod cost;
 mod document;
 mod flag;
+mod import;
 mod key;
 mod limit;
 mod override_record;
@@ -24,7 +25,8 @@ pub use change::{EntryChange, changes};
 pub use cost::{AnswerCost, CostSource};
 pub use document::Requests;
 pub use flag::{Flag, FlagKind, FlagValue};
-pub use key::{ApiKey, KeyError, MAX_KEYS};
+pub use import::{ImportReport, ImportedKey, ImportedOverride, MAX_IMPORT_ENTRIES};
+pub use key::{ApiKey, KeyError, MAX_KEYS, MAX_NAME_BYTES};
 pub use limit::{
     Allowance, Conditions, Minimum, Part, Per, PrefixLengths, RefusalTemplate, RequestFacts,
     RequestLimit, Spelling, Statuses, Window,

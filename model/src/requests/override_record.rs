@@ -23,7 +23,11 @@ const TIMES_IN_SECONDS: Range<u64> = 1_000_000_000..10_000_000_000;
 #[serde(deny_unknown_fields)]
 struct Record {
     customer: Box<str>,
+    /// True if blanks at the ends of the name are meant.
+    #[serde(default)]
+    verbatim: bool,
     plan: Option<Box<str>>,
+    month_starts: Option<u32>,
     #[serde(default)]
     suspended: bool,
     limit: Option<Box<str>>,
@@ -44,7 +48,7 @@ impl Record {
         self,
         numbers: impl Fn(&str, &str) -> Result<Numbers, E>,
     ) -> Result<Override, E> {
-        if self.customer.trim() != &*self.customer {
+        if !self.verbatim && self.customer.trim() != &*self.customer {
             return Err(E::custom("the customer's name begins or ends with a blank"));
         }
         if self
@@ -64,13 +68,22 @@ impl Record {
             (None, None, None, true) => Some(Numbers::Unlimited),
             _ => return Err(E::custom("an override has one kind of numbers")),
         };
-        let setting = match (self.plan, self.suspended, self.limit, numbers) {
-            (Some(plan), false, None, None) => Setting::Plan(plan),
-            (None, true, None, None) => Setting::Suspension,
-            (None, false, Some(name), Some(numbers)) => Setting::Limit(name, numbers),
+        let setting = match (
+            self.plan,
+            self.suspended,
+            self.limit,
+            numbers,
+            self.month_starts,
+        ) {
+            (Some(plan), false, None, None, None) => Setting::Plan(plan),
+            (None, true, None, None, None) => Setting::Suspension,
+            (None, false, Some(name), Some(numbers), None) => Setting::Limit(name, numbers),
+            (None, false, None, None, Some(day)) => {
+                Setting::month_starts(day).map_err(E::custom)?
+            }
             _ => {
                 return Err(E::custom(
-                    "an override has either \"plan\", or \"suspended\", or \"limit\" with its numbers",
+                    "an override has either \"plan\", or \"suspended\", or \"limit\" with its numbers, or \"month_starts\"",
                 ));
             }
         };
@@ -113,9 +126,13 @@ impl Serialize for Override {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut record = serializer.serialize_map(None)?;
         record.serialize_entry("customer", &self.customer)?;
+        if self.has_outer_blanks() {
+            record.serialize_entry("verbatim", &true)?;
+        }
         match &self.setting {
             Setting::Plan(plan) => record.serialize_entry("plan", plan)?,
             Setting::Suspension => record.serialize_entry("suspended", &true)?,
+            Setting::MonthStarts(day) => record.serialize_entry("month_starts", day)?,
             Setting::Limit(name, numbers) => {
                 record.serialize_entry("limit", name)?;
                 match numbers {

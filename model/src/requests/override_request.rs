@@ -7,6 +7,8 @@ use alloc::string::String;
 pub struct RequestedOverride<'a> {
     /// The customer's name.
     pub customer: &'a str,
+    /// True to accept a name that looks like a misspelt `AUTH/NAME`.
+    pub is_verbatim: bool,
     /// The setting. A request without one is refused.
     pub setting: Option<RequestedSetting<'a>>,
     /// The operator's name.
@@ -24,6 +26,8 @@ pub enum RequestedSetting<'a> {
     Plan(&'a str),
     /// A suspension.
     Suspension,
+    /// The first day of a month.
+    MonthStarts(u32),
     /// Other numbers for one limit.
     Limit {
         /// The limit's name.
@@ -44,6 +48,8 @@ pub struct RequestedRemoval<'a> {
     pub plan: bool,
     /// True to remove the suspension.
     pub suspension: bool,
+    /// True to remove the first day of its months.
+    pub month_starts: bool,
     /// True to remove every override.
     pub all: bool,
 }

@@ -1,7 +1,7 @@
 //! Overrides: exceptions for single customers, which are stored apart from the document.
 
 use alloc::{boxed::Box, vec::Vec};
-use core::{fmt, mem::discriminant};
+use core::{fmt, mem::discriminant, ops::RangeInclusive};
 
 use thiserror::Error;
 
@@ -31,6 +31,8 @@ pub enum Setting {
     Suspension,
     /// The limit with this name has other numbers.
     Limit(Box<str>, Numbers),
+    /// Monthly quotas begin on this day, which is one of [`Setting::DAYS`].
+    MonthStarts(u8),
 }
 
 /// A customer's own numbers for a limit.
@@ -68,11 +70,18 @@ pub enum Misfit {
     /// Neither the limit nor one of its plans has the period.
     #[error("the limit has another period")]
     Period,
+    /// The first day of a month has no effect.
+    #[error("no monthly quota has \"customer\" in its `per`")]
+    Month,
 }
 
 impl Override {
     /// The lowest level of a daemon that passes overrides to its gates.
     pub const LEVEL: u32 = 10;
+    /// The lowest level that reads [extended](Self::is_extended) records, and applies [`Setting::DEFAULT_PLAN`].
+    pub const EXTENDED_LEVEL: u32 = 15;
+    /// Maximum length of a customer's name, which is that of a whole call. A longer one is refused.
+    pub const MAX_CUSTOMER_BYTES: usize = 16 << 10;
     /// Maximum number of overrides of a fleet, or in a file. Further ones are refused.
     pub const MAX_COUNT: usize = 100_000;
     /// Maximum number of overrides of one customer. Further ones are refused.
@@ -98,6 +107,18 @@ impl Override {
         (&self.customer, self.setting.subject())
     }
 
+    /// Returns true if its record has a key that levels below [`Self::EXTENDED_LEVEL`] refuse.
+    #[must_use]
+    pub fn is_extended(&self) -> bool {
+        matches!(self.setting, Setting::MonthStarts(_)) || self.has_outer_blanks()
+    }
+
+    /// Returns true if the customer's name begins or ends with a blank, as only that of a call can.
+    #[must_use]
+    pub fn has_outer_blanks(&self) -> bool {
+        self.customer.trim() != &*self.customer
+    }
+
     /// Sorts overrides. Of those with the same identity only the last one stays.
     pub fn sort(overrides: &mut Vec<Self>) {
         overrides.reverse();
@@ -118,6 +139,25 @@ impl Setting {
     pub const PLAN: &str = "(plan)";
     /// The subject of a suspension.
     pub const SUSPENSION: &str = "(suspension)";
+    /// The subject of the first day of a month.
+    pub const MONTH_STARTS: &str = "(month)";
+    /// The days on which a month can start.
+    pub const DAYS: RangeInclusive<u8> = 1..=31;
+    /// The name of the limits' own numbers, unless the document has a plan of that name.
+    pub const DEFAULT_PLAN: &str = "default";
+
+    /// Returns the setting of a month's first day.
+    ///
+    /// # Errors
+    ///
+    /// A message, if no month has this day.
+    pub fn month_starts(day: u32) -> Result<Self, &'static str> {
+        let day = u8::try_from(day)
+            .ok()
+            .filter(|day| Self::DAYS.contains(day));
+        day.map(Self::MonthStarts)
+            .ok_or("\"month_starts\" is a day from 1 to 31")
+    }
 
     /// Returns the name of the thing that is set. A customer has one override for each.
     #[must_use]
@@ -127,6 +167,7 @@ impl Setting {
             Self::Plan(_) => Self::PLAN,
             Self::Suspension => Self::SUSPENSION,
             Self::Limit(name, _) => name,
+            Self::MonthStarts(_) => Self::MONTH_STARTS,
         }
     }
 }
@@ -221,13 +262,24 @@ impl<'a> Terms<'a> {
             .any(|one| matches!(one.setting, Setting::Suspension))
     }
 
-    /// Returns the plan that an override names. It applies only if the document has it.
+    /// Returns the plan that an override names. It applies only if the document has it, or it is
+    /// [`Setting::DEFAULT_PLAN`].
     #[must_use]
     #[inline]
     pub fn plan(self) -> Option<&'a str> {
         self.lasting().find_map(|one| match &one.setting {
             Setting::Plan(plan) => Some(&**plan),
-            Setting::Suspension | Setting::Limit(..) => None,
+            Setting::Suspension | Setting::Limit(..) | Setting::MonthStarts(_) => None,
+        })
+    }
+
+    /// Returns the day from 1 to 31 on which the customer's monthly quotas begin, if an override names one.
+    #[must_use]
+    #[inline]
+    pub fn month_starts(self) -> Option<u8> {
+        self.lasting().find_map(|one| match one.setting {
+            Setting::MonthStarts(day) => Some(day),
+            Setting::Plan(_) | Setting::Suspension | Setting::Limit(..) => None,
         })
     }
 

@@ -11,7 +11,10 @@ use weir_coord::zookeeper::{
     table::{Change, ChangeError, Outcome, Row},
 };
 use weir_experiment_host::commands::ability_of;
-use weir_language::splits;
+use weir_language::{
+    requests::{self, Scope},
+    splits,
+};
 use weir_proto::admin::v1::{self, admin_server::Admin as _};
 use weir_system::unix_ms;
 
@@ -187,6 +190,18 @@ async fn check(
         .await?;
     if !plan.overrides.is_empty() {
         copy.check_readers_of_overrides().await?;
+        let in_force = copy
+            .document()
+            .borrow()
+            .as_ref()
+            .map(|document| document.stored.text.clone());
+        let text = plan
+            .requests()
+            .map(|restored| restored.text.clone())
+            .or(in_force);
+        let parse = move || requests::parse(&text?, Scope::Fleet).ok();
+        let requests = weir_system::in_background(parse).await.unwrap_or_default();
+        copy.check_readers_of(&plan.overrides, &requests).await?;
     }
     if let Some(level) = plan.level_of_experiments() {
         let absent = copy.check_readers(level, ability_of(level)).await?;

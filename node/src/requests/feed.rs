@@ -61,7 +61,7 @@ impl Feed for FeedService {
         let bans = BanFeed::open(bans, confirms_bans);
         let feed = async move {
             tokio::select! {
-                _ = send_changes(copy, bans, reads >= Override::LEVEL, &sender) => {}
+                _ = send_changes(copy, bans, reads, &sender) => {}
                 () = sender.closed() => {}
             }
         };
@@ -82,12 +82,14 @@ impl Feed for FeedService {
 async fn send_changes(
     mut copy: LocalCopy,
     bans: impl Future<Output = BanFeed>,
-    wants_shards: bool,
+    reads: u32,
     sender: &mpsc::Sender<Result<FeedUpdate, Status>>,
 ) -> Option<()> {
     copy.loaded().await?;
     let mut bans = bans.await;
     let (mut keys, mut overrides) = (ShardFeed::new(), ShardFeed::new());
+    // A gate refuses a whole shard if it cannot read one line.
+    let is_readable = move |one: &Override| reads >= Override::EXTENDED_LEVEL || !one.is_extended();
     let mut sent_document = None;
     loop {
         let mut permit = sender.reserve().await.ok()?;
@@ -100,11 +102,11 @@ async fn send_changes(
             ban_receipt,
             ..FeedUpdate::default()
         };
-        if wants_shards {
+        if reads >= Override::LEVEL {
             overrides.note(&copy.overrides.borrow_and_update());
             loop {
-                update.key_shards = keys.take_some().await;
-                update.override_shards = overrides.take_some().await;
+                update.key_shards = keys.take_some(|_| true).await;
+                update.override_shards = overrides.take_some(is_readable).await;
                 if keys.unsent.is_empty() && overrides.unsent.is_empty() {
                     break;
                 }
@@ -159,8 +161,11 @@ impl<R: Row> ShardFeed<R> {
         }
     }
 
-    /// Returns the shards for one update.
-    async fn take_some(&mut self) -> Vec<FeedShard> {
+    /// Returns the shards for one update, with the rows that the gate can read.
+    async fn take_some(
+        &mut self,
+        is_readable: impl Fn(&R) -> bool + Send + 'static,
+    ) -> Vec<FeedShard> {
         let mut taken = Vec::new();
         let mut rows = 0;
         while rows < ROWS_PER_UPDATE
@@ -169,9 +174,9 @@ impl<R: Row> ShardFeed<R> {
             rows += shard.rows().len();
             taken.push((index, shard));
         }
-        let encoded = taken.into_iter().map(|(index, shard)| FeedShard {
+        let encoded = taken.into_iter().map(move |(index, shard)| FeedShard {
             index,
-            lines: json_lines::format(shard.rows()),
+            lines: json_lines::format(shard.rows().iter().filter(|row| is_readable(row))),
         });
         in_background(|| encoded.collect()).await
     }

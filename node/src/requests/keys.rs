@@ -14,8 +14,9 @@ impl LocalCopy {
         v1::AddKeyRequest { key, author }: v1::AddKeyRequest,
     ) -> Result<(), Status> {
         let key = ApiKey::try_from(key.unwrap_or_default());
-        let key = key.map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let mut key = key.map_err(|error| Status::invalid_argument(error.to_string()))?;
         let (in_force, stored) = tokio::try_join!(self.in_force(), self.stored_keys())?;
+        key.resolve_default_plan(&in_force.requests.plans());
         let count = stored.keys.count();
         let checked = key.check(
             &in_force.requests,
@@ -89,7 +90,7 @@ impl LocalCopy {
         Ok(())
     }
 
-    async fn stored_keys(&self) -> Result<KeySet, Status> {
+    pub(super) async fn stored_keys(&self) -> Result<KeySet, Status> {
         self.store.keys(&self.known_keys()).await.map_err(status)
     }
 }

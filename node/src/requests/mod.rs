@@ -3,6 +3,7 @@
 
 mod copy;
 mod feed;
+mod import;
 mod keys;
 mod losses;
 mod old_gates;

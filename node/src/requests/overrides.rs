@@ -1,24 +1,29 @@
 //! The operators' changes of overrides, and their list.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use tonic::Status;
 use tracing::info;
 use weir_console::{Filter, Listing};
-use weir_coord::zookeeper::table::{Change, Freshness, Outcome, Snapshot};
+use weir_coord::zookeeper::{
+    KeySet,
+    table::{Change, Freshness, Outcome, Snapshot},
+};
 use weir_language::{
     Diagnostic,
     requests::{Catalog, Edit},
 };
 use weir_model::{
     customer_report::OverrideReport,
-    names::join_names,
-    requests::{Override, Requests},
+    requests::{Override, Requests, Setting},
 };
 use weir_proto::admin::v1;
 use weir_system::unix_ms;
 
-use super::{copy::LocalCopy, versions::status};
+use super::{
+    copy::{LocalCopy, RequestsDocument},
+    versions::status,
+};
 
 /// Maximum number of overrides in one part of a list.
 const OVERRIDES_PER_PART: usize = 512;
@@ -33,12 +38,16 @@ impl LocalCopy {
             .iter()
             .map(|one| Override::shard_of(one.customer.as_bytes()))
             .collect();
-        let (new, reply) = self
+        let (new, mut reply, document) = self
             .check_edit(shards, |edit| edit.add(request.requested()))
             .await?;
+        self.check_readers_of(&new, &document.requests).await?;
         self.change_overrides(new.iter().cloned().map(Change::Put).collect())
             .await?;
         log(&new, request.author, "override set");
+        reply
+            .warnings
+            .extend(self.warn_of_missing_keys(new, document).await);
         Ok(reply)
     }
 
@@ -47,17 +56,33 @@ impl LocalCopy {
         request: v1::UnsetOverridesRequest,
     ) -> Result<v1::OverridesReply, Status> {
         let shards = BTreeSet::from([Override::shard_of(request.customer.as_bytes())]);
-        let (old, reply) = self
+        let (old, reply, _) = self
             .check_edit(shards, |edit| edit.remove(request.requested()))
             .await?;
         let removal = |one: &Override| Change::Remove {
             key: one.customer.clone(),
             origin: Some(one.setting.subject().to_owned()),
         };
-        self.change_overrides(old.iter().map(removal).collect())
+        self.change_overrides(old.iter().map(removal).chain(self.sweeps()).collect())
             .await?;
         log(&old, request.author, "override removed");
         Ok(reply)
+    }
+
+    /// Returns a change without effect for each extended override that has ended. It drops the ended rows of the znode,
+    /// which older releases can then read again.
+    fn sweeps(&self) -> Vec<Change<Override>> {
+        let now_ms = unix_ms();
+        let copy = self.overrides.borrow();
+        let ended = copy
+            .rows(0)
+            .filter(|one| !one.lasts_at(now_ms) && one.is_extended());
+        ended
+            .map(|one| Change::Remove {
+                key: one.customer.clone(),
+                origin: Some(String::new()),
+            })
+            .collect()
     }
 
     /// Returns all overrides by customer, in parts.
@@ -116,12 +141,61 @@ impl LocalCopy {
         }))
     }
 
-    /// Checks an edit of these shards against the latest state. Returns its overrides, and the reply for its success.
+    /// Returns an error if a member may be too old for one of these overrides.
+    pub(crate) async fn check_readers_of(
+        &self,
+        new: &[Override],
+        requests: &Requests,
+    ) -> Result<(), Status> {
+        let catalog = Catalog::new(requests);
+        let extended = new.iter().find(|one| one.is_extended());
+        let what = match extended.map(|one| &one.setting) {
+            Some(Setting::MonthStarts(_)) => "read `month_starts`",
+            Some(_) => "read a customer's name that begins or ends with a blank",
+            None if new.iter().any(|one| catalog.selects_own_numbers(one)) => {
+                "apply the plan \"default\""
+            }
+            None => return Ok(()),
+        };
+        // An older member would return to znodes that it cannot read. If one is stored already, all members have
+        // passed this check.
+        if let Some(names) = self.absent_readers(Override::EXTENDED_LEVEL, what).await?
+            && extended.is_some()
+            && !self.overrides.borrow().rows(0).any(Override::is_extended)
+        {
+            return Err(Status::failed_precondition(format!(
+                "not running, and perhaps too old to {what}: {names}; start or remove these members first"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Returns a warning if a customer of these overrides needs an API key, and has none.
+    async fn warn_of_missing_keys(
+        &self,
+        new: Vec<Override>,
+        document: Arc<RequestsDocument>,
+    ) -> Option<String> {
+        let warn = move |keys: &KeySet| {
+            Catalog::new(&document.requests).warn_of_missing_keys(&new, keys.all())
+        };
+        let known = self.known_keys();
+        let first_look = warn.clone();
+        let warning = weir_system::in_background(move || first_look(&known)).await?;
+        // This host's copy may lack a key that was added a moment ago.
+        match self.stored_keys().await {
+            Ok(stored) => weir_system::in_background(move || warn(&stored)).await,
+            Err(_) => Some(warning),
+        }
+    }
+
+    /// Checks an edit of these shards against the latest state. Returns its overrides, the reply for its success, and
+    /// the document in force.
     async fn check_edit(
         &self,
         shards: BTreeSet<u8>,
         fill: impl FnOnce(&mut Edit<'_>) -> Result<Vec<Override>, Diagnostic>,
-    ) -> Result<(Vec<Override>, v1::OverridesReply), Status> {
+    ) -> Result<(Vec<Override>, v1::OverridesReply, Arc<RequestsDocument>), Status> {
         let latest = async { self.overrides().latest(shards).await.map_err(status) };
         let (document, absent, copy) =
             tokio::try_join!(self.in_force(), self.check_readers_of_overrides(), latest)?;
@@ -136,10 +210,13 @@ impl LocalCopy {
             .map_err(invalid)?;
         warnings.extend(absent);
         let reply = v1::OverridesReply::new(&changed, |one| catalog.misfit(one), warnings);
-        Ok((changed, reply))
+        Ok((changed, reply, document.clone()))
     }
 
-    async fn change_overrides(&self, changes: Vec<Change<Override>>) -> Result<(), Status> {
+    pub(super) async fn change_overrides(
+        &self,
+        changes: Vec<Change<Override>>,
+    ) -> Result<(), Status> {
         for result in self.overrides().change(changes).await {
             if result.map_err(|error| Status::unavailable(error.to_string()))? == Outcome::Full {
                 return Err(Status::resource_exhausted(
@@ -158,29 +235,20 @@ fn log(overrides: &[Override], author: Option<v1::Author>, event: &str) {
     }
 }
 
-/// Returns a warning if overrides apply under one document, and not under the next.
+/// Returns warnings about the overrides and the plans of keys that apply under one document, and not under the next.
 pub(super) fn warn_of_misfits(
     copy: &Snapshot<Override>,
+    keys: &KeySet,
     before: &Requests,
     after: &Requests,
-) -> Option<String> {
+) -> Vec<String> {
+    let old_plans = before.plans();
+    let plans = keys.all().filter_map(|key| key.plan.as_deref());
     let [before, after] = [before, after].map(Catalog::new);
     let fitting = copy
         .rows(unix_ms())
         .filter(|one| before.misfit(one).is_none());
-    let mut ignored = Vec::from_iter(
-        fitting
-            .filter(|one| after.misfit(one).is_some())
-            .map(Override::identity),
-    );
-    ignored.sort_unstable();
-    let names = join_names(
-        ignored
-            .iter()
-            .map(|(customer, subject)| format!("{customer} {subject}")),
-    )?;
-    Some(match ignored.len() {
-        1 => format!("1 override no longer fits, and is ignored: {names}"),
-        count => format!("{count} overrides no longer fit, and are ignored: {names}"),
-    })
+    let mut warnings = Vec::from_iter(after.warn_of_misfits(fitting));
+    warnings.extend(after.warn_of_unknown_plans(plans.filter(|plan| old_plans.contains(plan))));
+    warnings
 }

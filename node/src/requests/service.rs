@@ -2,7 +2,7 @@
 
 use std::vec;
 
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, Streaming};
 use weir_model::{PolicyVersion, requests::ApiKey};
 use weir_proto::{
     MAX_MESSAGE_BYTES,
@@ -13,7 +13,7 @@ use weir_proto::{
 };
 use weir_tls::Role;
 
-use super::{copy::LocalCopy, versions::status};
+use super::{copy::LocalCopy, import, versions::status};
 use crate::rpc::{
     author::{self, set_author},
     permission::{check_permission, role_to_apply},
@@ -140,6 +140,17 @@ impl Requests for RequestsService {
         copy.unset_overrides(request.into_inner())
             .await
             .map(Response::new)
+    }
+
+    async fn import(
+        &self,
+        request: Request<Streaming<v1::ImportRequest>>,
+    ) -> Answer<v1::ImportReply> {
+        let copy = self.permitted(&request, Role::Operate)?;
+        let (metadata, extensions, parts) = request.into_parts();
+        let mut request = Request::from_parts(metadata, extensions, import::receive(parts).await?);
+        set_author(&mut request, |message| &mut message.author)?;
+        copy.import(request.into_inner()).await.map(Response::new)
     }
 
     async fn list_overrides(

@@ -117,7 +117,7 @@ impl LocalCopy {
         Ok(v1::ApplyReply {
             version,
             changes,
-            warnings: Vec::from_iter(misfits),
+            warnings: misfits,
         })
     }
 
@@ -230,13 +230,13 @@ impl LocalCopy {
         Ok(join_names(absent.map(|member| member.name)))
     }
 
-    /// Lists the differences in another thread, with a warning about overrides that no longer fit.
+    /// Lists the differences in another thread, with warnings about overrides and keys that no longer fit.
     /// Callers publish first, so that gates do not wait for this.
     async fn change_list(
         &self,
         before: Arc<RequestsDocument>,
         after: Requests,
-    ) -> Result<(Vec<v1::LimitChange>, Option<String>), Status> {
+    ) -> Result<(Vec<v1::LimitChange>, Vec<String>), Status> {
         let keys = self.known_keys();
         let overrides = self.overrides.borrow().clone();
         let found = spawn_blocking(move || {
@@ -251,7 +251,7 @@ impl LocalCopy {
                 .collect();
             (
                 changes,
-                warn_of_misfits(&overrides, &before.requests, &after),
+                warn_of_misfits(&overrides, &keys, &before.requests, &after),
             )
         });
         found

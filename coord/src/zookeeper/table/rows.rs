@@ -9,7 +9,7 @@ use thiserror::Error;
 pub const SHARDS: usize = 1 << u8::BITS;
 /// The usual bound of rows in a znode. Further ones are refused, and none is evicted.
 pub const MAX_ROWS_PER_SHARD: usize = 512;
-/// The version of a znode's format.
+/// The first version of a znode's format.
 const FORMAT: u32 = 1;
 
 /// A kind of row. Its key and its origin identify it.
@@ -18,6 +18,8 @@ pub trait Row: Clone + Debug + Eq + Serialize + DeserializeOwned + Send + Sync +
     const DIRECTORY: &'static str;
     /// Maximum number of rows in a znode.
     const MAX_PER_SHARD: usize = MAX_ROWS_PER_SHARD;
+    /// The newest format that this version reads.
+    const NEWEST_FORMAT: u32 = FORMAT;
     /// The subject of a row.
     type Key: Clone + Debug + Ord + Send + Sync;
 
@@ -29,6 +31,10 @@ pub trait Row: Clone + Debug + Eq + Serialize + DeserializeOwned + Send + Sync +
     fn origin(&self) -> &str;
     /// Returns the end, in milliseconds since 1970.
     fn ends_at_ms(&self) -> u64;
+    /// Returns the oldest format that has this row. A node does not overwrite a znode whose format it cannot read.
+    fn format(&self) -> u32 {
+        FORMAT
+    }
 }
 
 /// A change of a table. Repeating it changes nothing more.
@@ -59,7 +65,7 @@ pub enum Outcome<R> {
 /// The reason why a znode has no usable rows.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(in crate::zookeeper) enum Unreadable {
-    #[error("it has format {0}, and this version of Weir reads format {FORMAT}")]
+    #[error("it has format {0}, which only a newer version of Weir reads")]
     Newer(u32),
     #[error("it is malformed: {0}")]
     Malformed(String),
@@ -130,7 +136,7 @@ impl<R: Row> Shard<R> {
 
     pub(in crate::zookeeper) fn encode(&self) -> Vec<u8> {
         crate::zookeeper::policy::json(&Record {
-            format: FORMAT,
+            format: self.0.iter().map(R::format).max().unwrap_or(FORMAT),
             rows: &self.0,
         })
     }
@@ -138,10 +144,12 @@ impl<R: Row> Shard<R> {
     /// Parses the znode of the shard with this index.
     pub(in crate::zookeeper) fn decode(index: u8, data: &[u8]) -> Result<Self, Unreadable> {
         let rows = match serde_json::from_slice::<Record<Vec<R>>>(data) {
-            Ok(record) if record.format == FORMAT => record.rows,
+            Ok(record) if (FORMAT..=R::NEWEST_FORMAT).contains(&record.format) => record.rows,
             parsed => {
                 return Err(match (serde_json::from_slice(data), parsed) {
-                    (Ok(Header { format }), _) if format > FORMAT => Unreadable::Newer(format),
+                    (Ok(Header { format }), _) if format > R::NEWEST_FORMAT => {
+                        Unreadable::Newer(format)
+                    }
                     (_, Err(error)) => Unreadable::Malformed(error.to_string()),
                     (_, Ok(_)) => Unreadable::Malformed("there is no such format".to_owned()),
                 });

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::rows::{Change, Outcome, Row, SHARDS, Shard, by_shard};
+use crate::zookeeper::policy::RECORD_BYTES_MAX;
 
 /// The relation of a copy to its store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,6 +88,16 @@ impl<R: Row> Snapshot<R> {
         }
         outcomes.sort_unstable_by_key(|(position, _)| *position);
         outcomes.into_iter().map(|(_, outcome)| outcome).collect()
+    }
+
+    /// Returns true if the znodes have room for these changes.
+    #[must_use]
+    pub fn has_room_for(&self, changes: Vec<Change<R>>, now_ms: u64) -> bool {
+        by_shard(changes).into_iter().all(|(index, _, changes)| {
+            let mut shard = Shard::clone(&self.shards[usize::from(index)]);
+            !shard.apply(&changes, now_ms).contains(&Outcome::Full)
+                && shard.encode().len() <= RECORD_BYTES_MAX
+        })
     }
 
     pub(in crate::zookeeper) fn set_shard(&mut self, index: u8, shard: Arc<Shard<R>>) {

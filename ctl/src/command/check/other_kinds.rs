@@ -7,10 +7,18 @@ use std::{
     thread,
 };
 
-use weir_language::{FileKind, Outcome, Problem, Severity, json_lines, prefix_list};
-use weir_model::requests::{ApiKey, Override};
+use weir_language::{
+    FileKind, Outcome, Problem, Severity, json_lines, prefix_list, requests::Catalog,
+};
+use weir_model::requests::{ApiKey, Override, Requests};
 
-use crate::{command::backup, daemons, records_file::RecordsFile, source::Source};
+use crate::{
+    command::{backup, customer, key},
+    daemons,
+    records_file::RecordsFile,
+    source::Source,
+    table::printable,
+};
 
 /// Returns the problems of a file. The value of a valid one is a summary in whole lines.
 pub(super) fn check(
@@ -48,26 +56,35 @@ pub(super) fn check(
     })
 }
 
-/// Returns a warning for each file beside a requests file with which `weir gate` would not start.
-pub(super) fn beside_requests(file: &Source) -> Vec<Problem> {
+/// Returns warnings about the keys and overrides beside a requests file: files with which `weir gate` would not
+/// start, and entries that do not fit.
+pub(super) fn beside_requests(file: &Source, requests: &Requests) -> Vec<Problem> {
     let Source::File(path) = file else {
         return Vec::new();
     };
-    let errors = [
-        RecordsFile::of_keys(path)
-            .ok()
-            .and_then(|keys| keys.read().err()),
-        RecordsFile::of_overrides(path)
-            .ok()
-            .and_then(|overrides| overrides.read().err()),
-    ];
-    let warning = |error| {
-        at_start(
-            Severity::Warning,
-            &format!("`weir gate` would not start, since it cannot use {error:#}"),
-        )
+    let keys = RecordsFile::of_keys(path).map_or(Ok(Vec::new()), |keys| keys.read());
+    let overrides =
+        RecordsFile::of_overrides(path).map_or(Ok(Vec::new()), |overrides| overrides.read());
+    let warnings = match (keys, overrides) {
+        (Ok(keys), Ok(mut overrides)) => {
+            let catalog = Catalog::new(requests);
+            customer::keep_effective(&mut overrides);
+            let mut warnings = key::mismatches(&catalog, &keys);
+            warnings.extend(catalog.warn_of_misfits(overrides.iter()));
+            warnings.extend(catalog.warn_of_missing_keys(&overrides, keys.iter()));
+            warnings
+        }
+        (keys, overrides) => {
+            let errors = keys.err().into_iter().chain(overrides.err());
+            errors
+                .map(|error| format!("`weir gate` would not start, since it cannot use {error:#}"))
+                .collect()
+        }
     };
-    errors.into_iter().flatten().map(warning).collect()
+    warnings
+        .iter()
+        .map(|warning| at_start(Severity::Warning, &printable(warning)))
+        .collect()
 }
 
 fn records<T: json_lines::Record>(text: &str) -> Result<usize, Vec<Problem>> {

@@ -15,7 +15,7 @@ use weir_proto::{
 };
 use weir_system::unix_ms;
 
-use super::{store::Store, text};
+use super::{import, store::Store, text};
 use crate::{
     author::author,
     cli::{Cli, CustomerCommand, Customers, SetOverrides, UnsetOverrides},
@@ -42,6 +42,7 @@ pub(in crate::command) fn run(cli: &Cli, arguments: &Customers) -> anyhow::Resul
         CustomerCommand::Unset(arguments) => {
             print(cli, store.unset(to_unset(arguments))?, text::removed)
         }
+        CustomerCommand::Import(arguments) => import::run(cli, store, arguments),
         CustomerCommand::List => print(cli, store.list()?, text::list),
         CustomerCommand::Show { customer, plan } => show(
             cli,
@@ -59,6 +60,7 @@ fn to_set(arguments: &SetOverrides) -> v1::SetOverridesRequest {
     let limits = BTreeMap::from_iter(arguments.limit.clone()).into_iter();
     let settings = (arguments.plan.clone().map(Setting::Plan).into_iter())
         .chain(arguments.suspend.then_some(Setting::Suspended(true)))
+        .chain(arguments.month_starts.map(Setting::MonthStarts))
         .chain(limits.map(|(name, numbers)| Setting::Limit(v1::LimitOverride { name, numbers })));
     let ends_at_ms = arguments
         .lifetime
@@ -68,6 +70,7 @@ fn to_set(arguments: &SetOverrides) -> v1::SetOverridesRequest {
         setting: Some(setting),
         reason: arguments.reason.clone().unwrap_or_default(),
         ends_at_ms,
+        verbatim: arguments.verbatim,
         ..v1::Override::default()
     });
     v1::SetOverridesRequest {
@@ -82,6 +85,7 @@ fn to_unset(arguments: &UnsetOverrides) -> v1::UnsetOverridesRequest {
         plan: arguments.plan,
         suspension: arguments.suspend,
         limits: arguments.limit.clone(),
+        month_starts: arguments.month_starts,
         all: arguments.all,
         author: author(),
     }

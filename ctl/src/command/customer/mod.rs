@@ -1,7 +1,8 @@
 //! `weir customer`.
 
 mod commands;
+mod import;
 mod store;
 mod text;
 
-pub(super) use commands::run;
+pub(super) use self::{commands::run, store::keep_effective};

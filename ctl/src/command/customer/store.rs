@@ -15,7 +15,7 @@ use weir_system::unix_ms;
 use crate::{
     cli::Cli,
     client::{self, ClientError},
-    command::{ask_requests, with_runtime},
+    command::{ask_requests, import, with_runtime},
     records_file::RecordsFile,
 };
 
@@ -35,7 +35,7 @@ impl Store<'_> {
             Self::Fleet(cli) => {
                 ask_requests(cli, async |mut client| client.set_overrides(request).await)
             }
-            Self::File(path) => edit_file(path, |edit| edit.add(request.requested()), Vec::extend),
+            Self::File(path) => edit_file(path, |edit| edit.add(request.requested()), Effect::Add),
         }
     }
 
@@ -50,8 +50,15 @@ impl Store<'_> {
             Self::File(path) => edit_file(
                 path,
                 |edit| edit.remove(request.requested()),
-                |stored, old| stored.retain(|one| !old.contains(one)),
+                Effect::Remove,
             ),
+        }
+    }
+
+    pub(super) fn import(self, request: v1::ImportRequest) -> anyhow::Result<v1::ImportReply> {
+        match self {
+            Self::Fleet(cli) => import::send(cli, request),
+            Self::File(path) => import_into_file(path, request),
         }
     }
 
@@ -92,40 +99,79 @@ async fn list_fleet(cli: &Cli) -> anyhow::Result<v1::OverridesReply> {
     Ok(all)
 }
 
-/// Checks an edit, and lets `apply` add or remove the overrides that `fill` has returned.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Effect {
+    Add,
+    Remove,
+}
+
+/// Checks an edit, and adds or removes the overrides that `fill` has returned.
 fn edit_file(
     path: &Path,
     fill: impl FnOnce(&mut Edit<'_>) -> Result<Vec<Override>, Diagnostic>,
-    apply: fn(&mut Vec<Override>, Vec<Override>),
+    effect: Effect,
 ) -> anyhow::Result<v1::OverridesReply> {
     let file = RecordsFile::of_overrides(path)?;
     let requests = file.requests()?;
     let catalog = Catalog::new(&requests);
-    // The keys serve only for a warning.
+    // The keys serve only for warnings.
     let keys = RecordsFile::of_keys(path)?.read().unwrap_or_default();
     file.change(|stored| {
         keep_effective(stored);
-        let of_customer = |customer: &str| {
-            stored
-                .iter()
-                .filter(|one| *one.customer == *customer)
-                .cloned()
-                .collect()
-        };
+        let of_customer = |customer: &str| of_customer(stored, customer);
         let mut edit = Edit::new(&catalog, &of_customer, unix_ms());
         let changed = fill(&mut edit).map_err(|problem| anyhow!(problem))?;
-        let warnings = edit
+        let mut warnings = edit
             .finish(stored.len(), keys.iter())
             .map_err(|problem| anyhow!(problem))?;
+        if effect == Effect::Remove {
+            stored.retain(|one| !changed.contains(one));
+        } else {
+            warnings.extend(catalog.warn_of_missing_keys(&changed, keys.iter()));
+            stored.extend_from_slice(&changed);
+        }
         let reply = v1::OverridesReply::new(&changed, |one| catalog.misfit(one), warnings);
-        apply(stored, changed);
         keep_effective(stored);
         Ok(reply)
     })
 }
 
+fn import_into_file(
+    path: &Path,
+    mut request: v1::ImportRequest,
+) -> anyhow::Result<v1::ImportReply> {
+    let file = RecordsFile::of_overrides(path)?;
+    let requests = file.requests()?;
+    let keys = RecordsFile::of_keys(path)?.read().unwrap_or_default();
+    file.change_if(|stored| {
+        keep_effective(stored);
+        let (new, report) = Catalog::new(&requests)
+            .import_overrides(
+                request.requested_overrides(),
+                &|customer| of_customer(stored, customer),
+                stored.len(),
+                &Vec::from_iter(&keys),
+                unix_ms(),
+            )
+            .map_err(import::refusal)?;
+        let is_changed = !request.dry_run && !new.is_empty();
+        stored.extend(new);
+        keep_effective(stored);
+        Ok((report.into(), is_changed))
+    })
+}
+
+fn of_customer(sorted: &[Override], customer: &str) -> Vec<Override> {
+    let first = sorted.partition_point(|one| *one.customer < *customer);
+    sorted[first..]
+        .iter()
+        .take_while(|one| *one.customer == *customer)
+        .cloned()
+        .collect()
+}
+
 /// Sorts overrides, and drops those that are replaced or have ended.
-fn keep_effective(overrides: &mut Vec<Override>) {
+pub(in crate::command) fn keep_effective(overrides: &mut Vec<Override>) {
     let now_ms = unix_ms();
     Override::sort(overrides);
     overrides.retain(|one| one.lasts_at(now_ms));

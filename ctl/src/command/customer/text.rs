@@ -67,8 +67,12 @@ pub(super) fn customer(report: &CustomerReport) -> String {
     } else {
         ""
     };
+    let month = report
+        .month_starts
+        .map(|day| format!(", months from day {day}"))
+        .unwrap_or_default();
     let mut text = format!(
-        "{}   {}{suspension}\n",
+        "{}   {}{month}{suspension}\n",
         printable(&report.customer),
         plan(report)
     );
@@ -147,12 +151,15 @@ fn source(report: &CustomerReport, limit: &LimitUse) -> String {
 }
 
 fn setting(one: &OverrideReport) -> String {
-    printable(&match (&one.plan, &one.limit, &one.numbers) {
-        (Some(plan), ..) => format!("plan {plan}"),
-        (_, Some(limit), Some(numbers)) => format!("{limit} = {numbers}"),
-        _ if one.is_suspension => "suspended".to_owned(),
-        _ => "a setting of a newer version".to_owned(),
-    })
+    printable(
+        &match (&one.plan, &one.limit, &one.numbers, one.month_starts) {
+            (Some(plan), ..) => format!("plan {plan}"),
+            (_, Some(limit), Some(numbers), _) => format!("{limit} = {numbers}"),
+            (.., Some(day)) => format!("months from day {day}"),
+            _ if one.is_suspension => "suspended".to_owned(),
+            _ => "a setting of a newer version".to_owned(),
+        },
+    )
 }
 
 fn time_left(one: &OverrideReport) -> Option<String> {

@@ -4,17 +4,19 @@ use std::{process::ExitCode, time::Duration};
 
 use anyhow::ensure;
 use serde::Serialize;
-use weir_model::requests::ApiKey;
+use weir_language::requests::Catalog;
+use weir_model::requests::{ApiKey, Setting};
 use weir_proto::admin::v1::ListKeysRequest;
 use weir_system::unix_time;
 
 use super::{
+    import,
     secret::{self, PREFIX, hash},
     store::Store,
 };
 use crate::{
     cli::{AddKey, Cli, KeyCommand, Keys},
-    command::print_json,
+    command::{print_json, reporting},
     number::{ago, span},
     records_file::RecordsFile,
     table::{Align, Cell, Table, output_has_colour, printable},
@@ -54,14 +56,18 @@ impl<'k> Shown<'k> {
 
 pub(in crate::command) fn run(cli: &Cli, arguments: &Keys) -> anyhow::Result<ExitCode> {
     let store = match &arguments.file {
-        Some(file) => Store::File(RecordsFile::of_keys(file)?),
-        None => Store::Fleet(cli),
+        Some(file) => RecordsFile::of_keys(file).map(Store::File),
+        None => Ok(Store::Fleet(cli)),
     };
     match &arguments.command {
-        KeyCommand::Add(arguments) => add(cli, &store, arguments),
-        KeyCommand::List => list(cli, &store),
+        KeyCommand::Add(arguments) => add(cli, &store?, arguments),
+        KeyCommand::Import(arguments) => {
+            let result = store.and_then(|store| import::run(cli, &store, arguments));
+            return reporting(cli, result.map(|()| ExitCode::SUCCESS));
+        }
+        KeyCommand::List => list(cli, &store?),
         KeyCommand::Revoke { target, customer } => {
-            revoke(cli, &store, target.trim(), customer.as_deref())
+            revoke(cli, &store?, target.trim(), customer.as_deref())
         }
     }?;
     Ok(ExitCode::SUCCESS)
@@ -78,7 +84,7 @@ fn add(cli: &Cli, store: &Store<'_>, arguments: &AddKey) -> anyhow::Result<()> {
         .scopes
         .iter()
         .flat_map(|scopes| scopes.split_whitespace());
-    let record = ApiKey {
+    let mut record = ApiKey {
         hash: hash(&key),
         auth: arguments.auth.clone(),
         customer: arguments.customer.clone(),
@@ -87,6 +93,11 @@ fn add(cli: &Cli, store: &Store<'_>, arguments: &AddKey) -> anyhow::Result<()> {
         created_at_seconds: now_seconds,
         expires_at_seconds: arguments.expires.map(|time| now_seconds + time.as_secs()),
     };
+    if record.plan.as_deref() == Some(Setting::DEFAULT_PLAN)
+        && let Some(requests) = store.requests()
+    {
+        record.resolve_default_plan(&requests.plans());
+    }
     store.add(record.clone())?;
     warn_of_unused(store, &record.scopes);
     let key = (!arguments.from_stdin).then_some(key.as_str());
@@ -131,6 +142,13 @@ fn warn_of_unused(store: &Store<'_>, scopes: &[String]) {
     }
 }
 
+/// Returns warnings about keys whose plan or `[[auth]]` a document lacks.
+pub(in crate::command) fn mismatches(catalog: &Catalog<'_>, keys: &[ApiKey]) -> Vec<String> {
+    let plans = catalog.warn_of_unknown_plans(keys.iter().filter_map(|key| key.plan.as_deref()));
+    let auths = catalog.warn_of_unknown_auths(keys.iter().map(|key| &*key.auth));
+    plans.into_iter().chain(auths).collect()
+}
+
 fn owner(key: &ApiKey) -> String {
     format!("{}/{}", key.auth, key.customer)
 }
@@ -138,6 +156,11 @@ fn owner(key: &ApiKey) -> String {
 fn list(cli: &Cli, store: &Store<'_>) -> anyhow::Result<()> {
     let mut keys = store.list(ListKeysRequest::default())?;
     keys.sort_by_cached_key(|key| (owner(key), key.created_at_seconds));
+    if let Some(requests) = keys.first().and_then(|_| store.requests()) {
+        for warning in mismatches(&Catalog::new(&requests), &keys) {
+            eprintln!("weir: warning: {}", printable(&warning));
+        }
+    }
     if cli.json {
         return print_keys("keys", &keys);
     }

@@ -9,10 +9,10 @@ use crate::source::Source;
 pub(super) const PREFIX: &str = "weir_";
 /// Random bytes in a key. Nobody can search that many values, so a fast hash is enough.
 const SECRET_BYTES: usize = 24;
-/// Maximum size of a key on standard input. A longer one is refused.
-const MAX_INPUT_BYTES: u64 = 4_096;
+/// Maximum size of an existing key. A longer one is refused.
+pub(super) const MAX_INPUT_BYTES: u64 = 4_096;
 /// A shorter key is stored with a warning.
-const MIN_SAFE_BYTES: usize = 20;
+pub(super) const MIN_SAFE_BYTES: usize = 20;
 
 pub(super) fn generate() -> anyhow::Result<String> {
     let mut secret = [0; SECRET_BYTES];
@@ -20,12 +20,19 @@ pub(super) fn generate() -> anyhow::Result<String> {
     Ok(PREFIX.to_owned() + &secret.map(|byte| format!("{byte:02x}")).concat())
 }
 
+/// Returns true if a text has the form of a key from [`generate`].
+pub(crate) fn is_generated(text: &str) -> bool {
+    text.strip_prefix(PREFIX).is_some_and(|digits| {
+        digits.len() == 2 * SECRET_BYTES && digits.bytes().all(|byte| byte.is_ascii_hexdigit())
+    })
+}
+
 /// Reads a key from standard input. No message contains it.
 pub(super) fn read() -> anyhow::Result<String> {
     let input = Source::StandardInput.read(MAX_INPUT_BYTES)?;
     let key = input.trim();
     ensure!(
-        !key.is_empty() && key.bytes().all(|byte| byte.is_ascii_graphic()),
+        is_key(key),
         "expected one key on standard input, in printable ASCII without blanks"
     );
     if key.len() < MIN_SAFE_BYTES {
@@ -34,6 +41,12 @@ pub(super) fn read() -> anyhow::Result<String> {
         );
     }
     Ok(key.to_owned())
+}
+
+/// Returns true if clients can send this text in every place of a key.
+pub(super) fn is_key(text: &str) -> bool {
+    (1..=MAX_INPUT_BYTES).contains(&(text.len() as u64))
+        && text.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
 pub(super) fn hash(key: &str) -> [u8; 32] {

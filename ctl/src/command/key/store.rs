@@ -3,11 +3,16 @@
 use std::collections::BTreeSet;
 
 use anyhow::bail;
-use weir_language::requests::{self, Scope};
+use weir_language::requests::{self, Catalog, Scope};
 use weir_model::requests::{ApiKey, KeyError, Requests};
 use weir_proto::admin::v1;
 
-use crate::{author::author, cli::Cli, command::ask_requests, records_file::RecordsFile};
+use crate::{
+    author::author,
+    cli::Cli,
+    command::{ask_requests, import},
+    records_file::RecordsFile,
+};
 
 /// A store of hashes.
 pub(super) enum Store<'c> {
@@ -44,6 +49,22 @@ impl Store<'_> {
                     added => added.map(drop),
                 }
             }
+        }
+    }
+
+    /// Adds the keys that are not stored yet, unless one is wrong.
+    pub(super) fn import(&self, request: v1::ImportRequest) -> anyhow::Result<v1::ImportReply> {
+        match self {
+            Self::Fleet(cli) => import::send(cli, request),
+            Self::File(file) => file.change_if(|keys| {
+                let is_dry_run = request.dry_run;
+                let (new, report) = Catalog::new(&file.requests()?)
+                    .import_keys(request.into_keys()?, keys.iter())
+                    .map_err(import::refusal)?;
+                let is_changed = !is_dry_run && !new.is_empty();
+                keys.extend(new);
+                Ok((report.into(), is_changed))
+            }),
         }
     }
 

@@ -2,6 +2,7 @@
 
 mod api;
 mod cost;
+mod import;
 mod keys;
 mod minimums;
 mod overrides;
@@ -45,6 +46,8 @@ enum Part {
     Usage,
     /// A new host far from ZooKeeper, revocations and a backup, with 100,000 API keys
     Keys,
+    /// Imports of 100,000 API keys and of as many overrides
+    Import,
     /// CPU time and instructions that each feature adds to a request
     Cost,
 }
@@ -86,6 +89,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<bool> {
     drop(api);
     if arguments.runs(Part::Keys) {
         keys::run(arguments, &mut checks)?;
+    }
+    if arguments.runs(Part::Import) {
+        import::run(arguments, &mut checks)?;
     }
     if arguments.runs(Part::Cost) {
         cost::run(arguments, &mut checks)?;

@@ -32,7 +32,7 @@ use crate::zookeeper::{
     policy::{PolicyError, json, unread},
 };
 use directory::{Directory, DirectoryRecord};
-use writes::{Wanted, Write};
+use writes::{Wanted, Write, additions};
 
 /// Maximum number of keys with a znode of their own. Every node lists them after each change, and a listing ends
 /// at 1 MB.
@@ -50,6 +50,15 @@ impl RequestsStore {
     pub async fn add_key(&self, latest: KeySet, key: &ApiKey) -> Result<(), PolicyError> {
         self.change_keys(latest, Wanted::from([(key.id(), Some(key.clone()))]))
             .await
+    }
+
+    /// Stores keys that the `latest` set lacks, in several transactions.
+    ///
+    /// # Errors
+    ///
+    /// [`PolicyError`]. Some of the keys may be stored.
+    pub async fn add_keys(&self, latest: KeySet, keys: &[ApiKey]) -> Result<(), PolicyError> {
+        self.change_keys(latest, additions(keys)).await
     }
 
     /// Deletes keys of the `latest` set, if they are still stored.

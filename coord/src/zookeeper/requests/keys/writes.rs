@@ -48,7 +48,26 @@ impl Write {
     }
 }
 
+pub(super) fn additions(keys: &[ApiKey]) -> Wanted {
+    keys.iter()
+        .map(|key| (key.id(), Some(key.clone())))
+        .collect()
+}
+
 impl KeySet {
+    /// Checks that the znodes have room for keys that the set lacks.
+    ///
+    /// # Errors
+    ///
+    /// [`PolicyError::Refused`], with the znode.
+    pub fn check_room(&self, keys: &[ApiKey]) -> Result<(), PolicyError> {
+        self.transactions(
+            additions(keys),
+            self.moves_at(self.keys.count() + keys.len()),
+        )
+        .map(drop)
+    }
+
     /// Returns the keys in which another set differs from this one.
     pub(super) fn differences_to(&self, other: &Self) -> Wanted {
         let lacks = |set: &Self, key: &ApiKey| set.keys.rows_of(&key.hash, 0).next() != Some(key);

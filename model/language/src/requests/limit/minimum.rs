@@ -1,17 +1,23 @@
 //! The key `minimum`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use weir_model::requests::{Allowance, ApiKey, Minimum, Part, Per, RequestLimit, Route};
+use weir_model::{
+    names::join_names,
+    requests::{Allowance, ApiKey, Minimum, Part, Per, RequestLimit, Route},
+};
 
 use super::LimitText;
 use crate::{
-    Diagnostic, Value, quantity,
+    Diagnostic, Value, closest, quantity,
     requests::{
         language::{MAX_LONG_LIST, MINIMUMS_LEVEL},
         web,
     },
 };
+
+/// Maximum number of warnings about plans, each of which searches all names. Further ones are left out.
+const MAX_PLAN_WARNINGS: usize = 20;
 
 pub(super) fn read(
     value: &Value<'_>,
@@ -93,6 +99,34 @@ pub(super) fn check(LimitText { limit, keys, .. }: &LimitText<'_>, routes: &[&Ro
         place.warning(
             Diagnostic::new("no client has a minimum, since that needs a credential")
                 .suggest("give the limit's routes an `auth`"),
+        );
+    }
+}
+
+/// Warns of plans that only minimums name. In a file whose limits have no `plans`, the minimums define them.
+pub(super) fn check_plans(limits: &[Option<LimitText<'_>>]) {
+    let limits = || limits.iter().flatten();
+    let known = BTreeSet::from_iter(
+        limits()
+            .flat_map(|text| text.limit.plans.keys())
+            .map(String::as_str),
+    );
+    let Some(names) = join_names(known.iter().copied()) else {
+        return;
+    };
+    let unknown = limits()
+        .filter_map(|text| text.limit.minimum.as_ref().zip(text.keys.minimum.as_ref()))
+        .flat_map(|(minimum, place)| minimum.plans.keys().map(move |plan| (plan, place)))
+        .filter(|(plan, _)| !known.contains(plan.as_str()));
+    for (plan, place) in unknown.take(MAX_PLAN_WARNINGS) {
+        let advice = match closest(plan, known.iter().copied()) {
+            Some(meant) => format!("did you mean {meant:?}?"),
+            None => format!(
+                "the limits have {names}; if it is meant, list it in the `plans` of one of them"
+            ),
+        };
+        place.warning(
+            Diagnostic::new(format!("only a minimum names the plan {plan:?}")).suggest(advice),
         );
     }
 }

@@ -51,6 +51,9 @@ pub(in crate::requests) fn attach(
             check_per(text, &own, limits);
         }
     }
+    if is_complete {
+        minimum::check_plans(limits);
+    }
     Some(())
 }
 

@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use weir_model::{
     names::join_names,
-    requests::{ApiKey, KeyError, Misfit, Numbers, Override, RequestLimit, Requests, Setting},
+    requests::{
+        ApiKey, Credential, KeyError, Misfit, Numbers, Override, Per, RequestLimit, Requests,
+        Setting, Window,
+    },
 };
 
 use super::record;
@@ -15,7 +18,9 @@ pub struct Catalog<'r> {
     pub(super) requests: &'r Requests,
     pub(super) plans: BTreeSet<&'r str>,
     /// Each limit with the most that one request takes from it.
-    limits: BTreeMap<&'r str, (&'r RequestLimit, u32)>,
+    pub(super) limits: BTreeMap<&'r str, (&'r RequestLimit, u32)>,
+    /// True if a monthly quota counts each customer.
+    pub(super) has_months: bool,
 }
 
 impl<'r> Catalog<'r> {
@@ -34,7 +39,14 @@ impl<'r> Catalog<'r> {
                 *hits = limit.hits(route).max(*hits);
             }
         }
+        let has_months = requests.limits.iter().any(|limit| {
+            limit.per.contains(&Per::Customer)
+                && limit
+                    .allowances()
+                    .any(|one| one.period() == Some(Window::CalendarMonth))
+        });
         Self {
+            has_months,
             requests,
             plans: requests.plans(),
             limits: limits.into_iter().map(|one| (&*one.0.name, one)).collect(),
@@ -48,8 +60,9 @@ impl<'r> Catalog<'r> {
             return Some(Misfit::Auth);
         }
         match &stored.setting {
-            Setting::Plan(plan) => (!self.plans.contains(&**plan)).then_some(Misfit::Plan),
+            Setting::Plan(plan) => (!self.has_plan(plan)).then_some(Misfit::Plan),
             Setting::Suspension => None,
+            Setting::MonthStarts(_) => (!self.has_months).then_some(Misfit::Month),
             Setting::Limit(name, numbers) => match self.limits.get(&**name) {
                 Some((limit, _)) => numbers.in_limit(limit).err(),
                 None => Some(Misfit::Limit),
@@ -57,7 +70,14 @@ impl<'r> Catalog<'r> {
         }
     }
 
-    /// Checks that requests or calls can have a customer with this name.
+    /// Returns true if calls of actions can have a customer with this name.
+    #[must_use]
+    pub fn is_customer_of_calls(&self, customer: &str) -> bool {
+        !self.requests.actions.is_empty()
+            && (1..=Override::MAX_CUSTOMER_BYTES).contains(&customer.len())
+    }
+
+    /// Checks that requests or calls can have a customer with this name, and that it has no misspelt `[[auth]]`.
     ///
     /// # Errors
     ///
@@ -65,19 +85,38 @@ impl<'r> Catalog<'r> {
     pub fn check_customer(&self, customer: &str) -> Result<(), Diagnostic> {
         let Requests { auths, actions, .. } = self.requests;
         let auths = || auths.iter().map(|auth| &*auth.name);
+        if self.is_customer_of_calls(customer) {
+            // The customer of a call may have a slash of its own.
+            let auth = customer
+                .split_once('/')
+                .filter(|_| self.name_within_auth(customer).is_none());
+            return match auth.and_then(|(auth, _)| Some((auth, closest(auth, auths())?))) {
+                Some((auth, meant)) => Err(Diagnostic::new(format!("unknown [[auth]] {auth:?}")).suggest(format!(
+                    "did you mean {meant:?}? If calls have this customer, set its overrides with --verbatim"
+                ))),
+                None => Ok(()),
+            };
+        }
+        if !actions.is_empty() {
+            return Err(Diagnostic::new(format!(
+                "a customer's name has 1 to {} bytes",
+                Override::MAX_CUSTOMER_BYTES
+            )));
+        }
+        if customer.trim() != customer {
+            return Err(Diagnostic::new(
+                KeyError::Customer(customer.into()).to_string(),
+            ));
+        }
         let name = match (
             self.name_within_auth(web::bounded(customer)?),
             customer.split_once('/'),
             auths().next(),
         ) {
             (Some(name), ..) => name,
-            // The customer of a call may have a slash of its own.
-            (None, Some((auth, _)), Some(_))
-                if actions.is_empty() || closest(auth, auths()).is_some() =>
-            {
+            (None, Some((auth, _)), Some(_)) => {
                 return Err(unknown("[[auth]]", auth, auths()));
             }
-            _ if !actions.is_empty() => customer,
             (.., Some(auth)) => {
                 let error = Diagnostic::new(format!(
                     "expected the customer as AUTH/NAME, not {customer:?}"
@@ -104,10 +143,43 @@ impl<'r> Catalog<'r> {
     ///
     /// If no limit has the plan.
     pub fn plan(&self, plan: &str) -> Result<Setting, Diagnostic> {
-        match self.plans.contains(web::bounded(plan)?) {
+        let plan = web::bounded(plan)?;
+        match self.has_plan(plan) {
             true => Ok(Setting::Plan(plan.into())),
-            false => Err(unknown("plan", plan, self.plans.iter().copied())),
+            false => Err(Diagnostic::new(format!("unknown plan {plan:?}"))
+                .suggest(self.advice_on_plan(plan))),
         }
+    }
+
+    /// Returns true if an override selects the limits' own numbers.
+    #[must_use]
+    pub fn selects_own_numbers(&self, stored: &Override) -> bool {
+        matches!(&stored.setting, Setting::Plan(plan) if **plan == *Setting::DEFAULT_PLAN)
+            && !self.plans.contains(Setting::DEFAULT_PLAN)
+    }
+
+    pub(super) fn has_plan(&self, plan: &str) -> bool {
+        plan == Setting::DEFAULT_PLAN || self.plans.contains(plan)
+    }
+
+    pub(super) fn advice_on_plan(&self, unknown: &str) -> String {
+        let plans = self.plans.iter().copied();
+        let advice = advice(unknown, plans.clone());
+        match closest(unknown, plans).is_some() || self.plans.contains(Setting::DEFAULT_PLAN) {
+            true => advice,
+            false => format!(
+                "{advice}, and {:?} selects the limits' own numbers",
+                Setting::DEFAULT_PLAN
+            ),
+        }
+    }
+
+    /// Returns the names of the `[[auth]]` entries with API keys.
+    pub(super) fn auths_with_keys(&self) -> impl Iterator<Item = &'r str> + Clone {
+        let auths = self.requests.auths.iter();
+        auths
+            .filter(|auth| matches!(auth.credential, Credential::ApiKeys))
+            .map(|auth| &*auth.name)
     }
 
     /// Checks that a limit exists.
@@ -129,6 +201,7 @@ impl<'r> Catalog<'r> {
         text: &str,
     ) -> Result<(Setting, Option<Diagnostic>), Diagnostic> {
         self.check_limit(name)?;
+        let name = name.trim();
         let (limit, hits) = self.limits[name];
         let refusal = |cause: String| {
             Diagnostic::new(format!("limit {name:?} cannot have {text:?}: {cause}"))
@@ -174,10 +247,14 @@ impl<'r> Catalog<'r> {
 }
 
 fn unknown<'k>(kind: &str, name: &str, known: impl Iterator<Item = &'k str> + Clone) -> Diagnostic {
-    let advice = match (closest(name, known.clone()), join_names(known)) {
+    Diagnostic::new(format!("unknown {kind} {name:?}")).suggest(advice(name, known))
+}
+
+/// Returns the nearest of the `known` names, or all of them. The text does not contain `name`.
+pub(super) fn advice<'k>(name: &str, known: impl Iterator<Item = &'k str> + Clone) -> String {
+    match (closest(name, known.clone()), join_names(known)) {
         (Some(meant), _) => format!("did you mean {meant:?}?"),
         (None, Some(names)) => format!("the requests file has {names}"),
         (None, None) => "the requests file has none".to_string(),
-    };
-    Diagnostic::new(format!("unknown {kind} {name:?}")).suggest(advice)
+    }
 }

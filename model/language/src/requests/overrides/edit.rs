@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use weir_model::requests::{
-    ApiKey, Override, Per, RequestLimit, RequestedOverride, RequestedRemoval, RequestedSetting,
-    Setting, Terms,
+    ApiKey, Misfit, Override, Per, RequestLimit, RequestedOverride, RequestedRemoval,
+    RequestedSetting, Setting, Terms,
 };
 
 use super::catalog::Catalog;
@@ -48,29 +48,39 @@ impl<'a> Edit<'a> {
         &mut self,
         requested: impl Iterator<Item = RequestedOverride<'r>>,
     ) -> Result<Vec<Override>, Diagnostic> {
-        let add = |wanted: RequestedOverride<'_>| {
-            let setting = match wanted.setting {
-                Some(RequestedSetting::Plan(plan)) => self.catalog.plan(plan)?,
-                Some(RequestedSetting::Suspension) => Setting::Suspension,
-                Some(RequestedSetting::Limit { name, numbers }) => {
-                    self.read_limit(name, numbers)?
-                }
-                None => {
-                    let error =
-                        Diagnostic::new("an override needs a plan, a limit, or `suspended: true`");
-                    return Err(error.suggest("UnsetOverrides removes one"));
-                }
-            };
-            let new = Override {
-                customer: wanted.customer.into(),
-                setting,
-                author: wanted.author.into(),
-                reason: wanted.reason.into(),
-                ends_at_ms: wanted.ends_at_ms,
-            };
-            self.set(new.clone()).map(|()| new)
+        let add = |wanted| {
+            let new = self.read(wanted)?;
+            self.put(new.clone()).map(|()| new)
         };
         requested.map(add).collect()
+    }
+
+    /// Checks the customer and the setting of a requested override.
+    pub(super) fn read(&mut self, wanted: RequestedOverride<'_>) -> Result<Override, Diagnostic> {
+        let setting = match wanted.setting {
+            Some(RequestedSetting::Plan(plan)) => self.catalog.plan(plan)?,
+            Some(RequestedSetting::Suspension) => Setting::Suspension,
+            Some(RequestedSetting::Limit { name, numbers }) => self.read_limit(name, numbers)?,
+            Some(RequestedSetting::MonthStarts(day)) => {
+                Setting::month_starts(day).map_err(Diagnostic::new)?
+            }
+            None => {
+                let error = Diagnostic::new(
+                    "an override needs a plan, a limit, or `suspended: true`, or else `month_starts`",
+                );
+                return Err(error.suggest("UnsetOverrides removes one"));
+            }
+        };
+        if !(wanted.is_verbatim && self.catalog.is_customer_of_calls(wanted.customer)) {
+            self.catalog.check_customer(wanted.customer)?;
+        }
+        Ok(Override {
+            customer: wanted.customer.into(),
+            setting,
+            author: wanted.author.into(),
+            reason: wanted.reason.into(),
+            ends_at_ms: wanted.ends_at_ms,
+        })
     }
 
     /// Removes the overrides that a request selects, and returns them.
@@ -89,6 +99,7 @@ impl<'a> Edit<'a> {
         for (is_selected, subject) in [
             (request.plan, Some(Setting::PLAN)),
             (request.suspension, Some(Setting::SUSPENSION)),
+            (request.month_starts, Some(Setting::MONTH_STARTS)),
             (request.all, None),
         ] {
             if is_selected {
@@ -119,8 +130,13 @@ impl<'a> Edit<'a> {
     ///
     /// The first problem with its customer, reason or end.
     pub fn set(&mut self, new: Override) -> Result<(), Diagnostic> {
+        self.catalog.check_customer(&new.customer)?;
+        self.put(new)
+    }
+
+    /// Does the same for an override whose customer is checked.
+    pub(super) fn put(&mut self, new: Override) -> Result<(), Diagnostic> {
         let customer = &new.customer;
-        self.catalog.check_customer(customer)?;
         if new.reason.len() > Override::MAX_REASON_BYTES || new.reason.contains(char::is_control) {
             return Err(Diagnostic::new(format!(
                 "a reason is one line of at most {} bytes",
@@ -135,6 +151,21 @@ impl<'a> Edit<'a> {
             && self.catalog.name_within_auth(customer).is_none()
         {
             self.warnings.insert(format!("{customer:?} is a customer only in the calls of actions; those of routes are named AUTH/NAME"));
+        }
+        let name = self.catalog.name_within_auth(customer);
+        if new.has_outer_blanks() {
+            self.warnings.insert(format!(
+                "{customer:?} begins or ends with a blank, so it is another customer than {:?}",
+                customer.trim()
+            ));
+        } else if name.is_some_and(|name| !ApiKey::is_name(name)) {
+            self.warnings.insert(format!("{customer:?} is a customer only in the calls of actions; no credential can have this name"));
+        }
+        if matches!(new.setting, Setting::MonthStarts(_)) && !self.catalog.has_months {
+            self.warnings.insert(format!(
+                "the start of the month has no effect yet, since {}",
+                Misfit::Month
+            ));
         }
         let subject = new.setting.subject();
         let replaced = self.unset(customer, Some(subject));
@@ -227,9 +258,7 @@ impl<'a> Edit<'a> {
                         overrides,
                         now_ms: self.now_ms,
                     };
-                    let plan = terms
-                        .plan()
-                        .filter(|plan| self.catalog.plans.contains(plan));
+                    let plan = terms.plan().filter(|plan| self.catalog.has_plan(plan));
                     terms.allowance(limit, plan.or(own_plan))?.period()
                 });
                 if let [Some(old), Some(new)] = periods

@@ -1,0 +1,51 @@
+//! Imports of the most API keys and overrides, from the start of the command until three gates apply them.
+
+use std::{fs, time::Instant};
+
+use anyhow::Result;
+use weir_bench_servers::Checks;
+
+use super::{
+    Arguments,
+    api::{Api, wait_for_status},
+};
+
+const ROWS: u32 = 100_000;
+/// The distance between the rows that are tried at the gates. That leaves about four in each shard.
+const SAMPLE_STEP: usize = 100;
+
+pub(super) fn run(arguments: &Arguments, checks: &mut Checks) -> Result<()> {
+    let api = Api::start(arguments);
+    let path = api.fleet.nodes[0].path("import.csv");
+    let key = |number| format!("sk_live_{number:032}");
+    let rows = (0..ROWS).map(|number| format!("partners,customer-{number},{},true\n", key(number)));
+    fs::write(
+        &path,
+        format!("auth,customer,key,suspended\n{}", String::from_iter(rows)),
+    )?;
+    let import = |kind: &str, status| {
+        let begun = Instant::now();
+        let reply = api
+            .weir(&format!("{kind} import {} --json", path.display()))
+            .json();
+        for number in (0..ROWS).step_by(SAMPLE_STEP) {
+            wait_for_status(&api.gates(), &key(number), status);
+        }
+        (begun.elapsed().as_secs_f64(), reply["unchanged"] == ROWS)
+    };
+    for (kind, entries, status) in [("key", "API keys", 200), ("customer", "overrides", 403)] {
+        let (seconds, _) = import(kind, status);
+        checks.bar(
+            &format!("100,000 imported {entries} are in force, s"),
+            seconds,
+            ..=30.0,
+        );
+        let (_, is_unchanged) = import(kind, status);
+        checks.guarantee(
+            &format!("a second import changes {entries}"),
+            f64::from(!is_unchanged),
+            0.0..=0.0,
+        );
+    }
+    Ok(())
+}

@@ -1,0 +1,149 @@
+//! The steps that `weir key import` and `weir customer import` share.
+
+use std::fmt::Write as _;
+
+use anyhow::{Context as _, anyhow, bail};
+use tokio::signal::unix::{SignalKind, signal};
+use tonic::Code;
+use weir_proto::admin::v1;
+
+use super::{print_json, with_runtime};
+use crate::{
+    cli::{Cli, Import},
+    client::{self, ClientError},
+    number::grouped,
+    sheet::Sheet,
+    table::printable,
+};
+
+/// Number of entries for which a node gets the time of `--timeout` once more.
+const ENTRIES_PER_TIMEOUT: usize = 20_000;
+const UNCHANGED: &str = "nothing was imported";
+const INTERRUPTED: &str =
+    "the import was interrupted, and a part of it may be stored; the same command finishes it";
+
+/// Passes the entries to `store` unless a row is wrong, and prints the result. `noun` is the name of one entry.
+pub(super) fn run<T>(
+    cli: &Cli,
+    arguments: &Import,
+    noun: &str,
+    sheet: Sheet<T>,
+    store: impl FnOnce(Vec<T>) -> anyhow::Result<v1::ImportReply>,
+) -> anyhow::Result<()> {
+    let mut reply = v1::ImportReply::from(sheet.report);
+    check(arguments, &reply, |line| line)?;
+    if sheet.entries.is_empty() {
+        reply.warnings.push("the file has no rows".to_owned());
+    } else {
+        let of_file = reply.warnings;
+        reply = store(sheet.entries)?;
+        check(arguments, &reply, |position| {
+            sheet.lines.get(position as usize).copied().unwrap_or(0)
+        })?;
+        reply.warnings.splice(..0, of_file);
+    }
+    for warning in &reply.warnings {
+        eprintln!("weir: warning: {}", printable(warning));
+    }
+    if cli.json {
+        return print_json(&serde_json::json!({
+            "ok": true,
+            "dry_run": arguments.dry_run,
+            "added": reply.added,
+            "replaced": reply.replaced,
+            "unchanged": reply.unchanged,
+            "warnings": reply.warnings,
+        }));
+    }
+    let verb = if arguments.dry_run {
+        "would import"
+    } else {
+        "imported"
+    };
+    let mut text = format!("{verb} {}", counted(reply.added + reply.replaced, noun));
+    if reply.replaced > 0 {
+        write!(text, ", replacing {}", grouped(reply.replaced.into()))?;
+    }
+    if reply.unchanged > 0 {
+        write!(text, "; {} unchanged", grouped(reply.unchanged.into()))?;
+    }
+    println!("{text}");
+    Ok(())
+}
+
+/// Returns an error that names the wrong rows, if there are any.
+fn check(
+    arguments: &Import,
+    reply: &v1::ImportReply,
+    line_of: impl Fn(u32) -> u32,
+) -> anyhow::Result<()> {
+    if reply.wrong == 0 {
+        return Ok(());
+    }
+    let mut text = format!(
+        "{UNCHANGED}, since {} has {}",
+        arguments.source,
+        counted(reply.wrong, "error")
+    );
+    for problem in &reply.problems {
+        write!(
+            text,
+            "\n  line {}: {}",
+            line_of(problem.position),
+            problem.message
+        )?;
+    }
+    if let more @ 1.. = (reply.wrong as usize).saturating_sub(reply.problems.len()) {
+        write!(text, "\n  and {more} more")?;
+    }
+    bail!(text)
+}
+
+fn counted(count: u32, noun: &str) -> String {
+    format!(
+        "{} {noun}{}",
+        grouped(count.into()),
+        if count == 1 { "" } else { "s" }
+    )
+}
+
+/// Returns the error of an import that exceeds a bound.
+pub(super) fn refusal(problem: weir_language::Diagnostic) -> anyhow::Error {
+    anyhow!(problem).context(UNCHANGED)
+}
+
+/// Sends a whole import to a node. An error says if a part may be stored.
+pub(super) fn send(cli: &Cli, request: v1::ImportRequest) -> anyhow::Result<v1::ImportReply> {
+    let timeout = cli
+        .timeout
+        .saturating_mul(1 + (request.entries() / ENTRIES_PER_TIMEOUT) as u32);
+    let if_unknown = if request.dry_run {
+        UNCHANGED
+    } else {
+        INTERRUPTED
+    };
+    with_runtime(async {
+        let mut client =
+            client::connect_to_requests(&cli.address, &cli.certificates, timeout).await?;
+        let mut interrupt = signal(SignalKind::interrupt())?;
+        let mut terminate = signal(SignalKind::terminate())?;
+        let status = tokio::select! {
+            reply = client.import(tokio_stream::iter(request.into_parts())) => match reply {
+                Ok(reply) => return Ok(reply.into_inner()),
+                Err(status) => status,
+            },
+            _ = interrupt.recv() => bail!(if_unknown),
+            _ = terminate.recv() => bail!(if_unknown),
+        };
+        match status.code() {
+            Code::InvalidArgument
+            | Code::FailedPrecondition
+            | Code::PermissionDenied
+            | Code::Unimplemented => Err(ClientError::from(status)).context(UNCHANGED),
+            Code::DeadlineExceeded | Code::Cancelled => {
+                bail!("{}\n{if_unknown}", ClientError::TimedOut)
+            }
+            _ => bail!("{}\n{if_unknown}", status.message()),
+        }
+    })
+}

@@ -1,0 +1,128 @@
+//! Imports of API keys and overrides. Everything is checked before the first write.
+
+use std::fmt::Display;
+
+use tokio::sync::Mutex;
+use tonic::{Status, Streaming};
+use tracing::info;
+use weir_coord::zookeeper::table::Change;
+use weir_language::requests::Catalog;
+use weir_model::requests::{ApiKey, ImportReport};
+use weir_proto::{admin::v1, import::Assembly};
+use weir_system::{in_background, unix_ms};
+
+use super::{copy::LocalCopy, versions::status};
+
+/// An import goes on if its client stops waiting. Its repetition waits here, so that their writes do not conflict.
+static TURN: Mutex<()> = Mutex::const_new(());
+
+/// Joins the parts of an import.
+pub(super) async fn receive(
+    mut parts: Streaming<v1::ImportRequest>,
+) -> Result<v1::ImportRequest, Status> {
+    let mut assembly = Assembly::default();
+    while let Some(part) = parts.message().await? {
+        assembly.add(part).map_err(invalid)?;
+    }
+    assembly.finish().map_err(invalid)
+}
+
+impl LocalCopy {
+    pub(super) async fn import(
+        &self,
+        request: v1::ImportRequest,
+    ) -> Result<v1::ImportReply, Status> {
+        let _turn = TURN.lock().await;
+        let report = match request.keys.is_empty() {
+            true => self.import_overrides(request).await?,
+            false => self.import_keys(request).await?,
+        };
+        Ok(report.into())
+    }
+
+    async fn import_keys(&self, request: v1::ImportRequest) -> Result<ImportReport, Status> {
+        let is_dry_run = request.dry_run;
+        let author = request.author.clone().map(|author| author.name);
+        let (document, stored) = tokio::try_join!(self.in_force(), self.stored_keys())?;
+        let before = stored.clone();
+        let (new, report) = in_background(move || {
+            let entries = request.into_keys().map_err(invalid)?;
+            let (new, report) = Catalog::new(&document.requests)
+                .import_keys(entries, before.all())
+                .map_err(invalid)?;
+            before.check_room(&new).map_err(invalid)?;
+            Ok::<_, Status>((new, report))
+        })
+        .await?;
+        if new.iter().any(|key| key.expires_at_seconds.is_some()) {
+            self.check_readers(ApiKey::EXPIRY_LEVEL, "accept keys that expire")
+                .await?;
+        }
+        self.check_room_for_keys(&stored, stored.keys.count() + new.len())
+            .await?;
+        if !is_dry_run && !new.is_empty() {
+            info!(count = new.len(), author, "importing API keys");
+            self.store
+                .add_keys(stored, &new)
+                .await
+                .map_err(status)
+                .map_err(interrupted)?;
+            info!(count = new.len(), author, "API keys imported");
+        }
+        Ok(report)
+    }
+
+    async fn import_overrides(
+        &self,
+        mut request: v1::ImportRequest,
+    ) -> Result<ImportReport, Status> {
+        let is_dry_run = request.dry_run;
+        let author = request.author.clone().map(|author| author.name);
+        let latest = async {
+            self.overrides()
+                .latest((0..=u8::MAX).collect())
+                .await
+                .map_err(status)
+        };
+        let (document, keys, absent, copy) = tokio::try_join!(
+            self.in_force(),
+            self.stored_keys(),
+            self.check_readers_of_overrides(),
+            latest
+        )?;
+        let in_force = document.clone();
+        let (new, mut report) = in_background(move || {
+            let now_ms = unix_ms();
+            let stored = |customer: &str| copy.rows_of(&customer.into(), now_ms).cloned().collect();
+            let count = copy.rows(now_ms).count();
+            let (new, report) = Catalog::new(&in_force.requests)
+                .import_overrides(request.requested_overrides(), &stored, count, &Vec::from_iter(keys.all()), now_ms)
+                .map_err(invalid)?;
+            match copy.has_room_for(new.iter().cloned().map(Change::Put).collect(), now_ms) {
+                true => Ok((new, report)),
+                false => Err(invalid("a znode has no room for its part of these overrides; unset some, or import fewer")),
+            }
+        })
+        .await?;
+        self.check_readers_of(&new, &document.requests).await?;
+        report.warnings.extend(absent);
+        let count = new.len();
+        if !is_dry_run && count > 0 {
+            info!(count, author, "importing overrides");
+            self.change_overrides(new.into_iter().map(Change::Put).collect())
+                .await
+                .map_err(interrupted)?;
+            info!(count, author, "overrides imported");
+        }
+        Ok(report)
+    }
+}
+
+fn invalid(error: impl Display) -> Status {
+    Status::invalid_argument(error.to_string())
+}
+
+/// Gives a failed write a code that does not promise an unchanged fleet.
+fn interrupted(cause: Status) -> Status {
+    Status::unavailable(cause.message())
+}
