@@ -19,6 +19,9 @@ use crate::{
     records_file::RecordsFile,
 };
 
+/// The start of a node's refusal of a setting that it does not know, which it takes for a missing one.
+const UNKNOWN_SETTING: &str = "an override needs a plan";
+
 #[derive(Clone, Copy)]
 pub(super) enum Store<'c> {
     Fleet(&'c Cli),
@@ -33,7 +36,16 @@ impl Store<'_> {
     ) -> anyhow::Result<v1::OverridesReply> {
         match self {
             Self::Fleet(cli) => {
-                ask_requests(cli, async |mut client| client.set_overrides(request).await)
+                ask_requests(cli, async |mut client| client.set_overrides(request).await).map_err(
+                    |error| match error.downcast_ref() {
+                        Some(ClientError::Other(text)) if text.starts_with(UNKNOWN_SETTING) => {
+                            anyhow!(
+                                "the node is too old for --month-starts; upgrade Weir there first"
+                            )
+                        }
+                        _ => error,
+                    },
+                )
             }
             Self::File(path) => edit_file(path, |edit| edit.add(request.requested()), Effect::Add),
         }
