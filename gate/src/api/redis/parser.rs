@@ -2,12 +2,15 @@
 //!
 //! Inline commands are refused: a web page could send them as the lines of an HTTP request.
 
+use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use crate::api::MAX_CALL_BYTES;
 
 /// Maximum number of digits of a length.
-const MAX_DIGITS: usize = 5;
+const MAX_DIGITS: usize = 8;
+/// Maximum size of an [`Oversized`] command. A larger one ends its connection.
+const MAX_SKIPPED_BYTES: usize = 16 << 20;
 /// The size of an empty word.
 const MIN_WORD_BYTES: usize = b"$0\r\n\r\n".len();
 
@@ -45,6 +48,50 @@ pub(super) fn parse(input: &[u8]) -> Result<(Words<'_>, &[u8]), ParseError> {
         cursor.expect(b'\n')?;
     }
     Ok((words, &input[cursor.position..]))
+}
+
+/// The position in a command above [`MAX_CALL_BYTES`], which is discarded as it arrives.
+///
+/// If its connection were closed instead, clients would repeat the whole pipeline, whose other calls have counted.
+#[derive(Clone, Default, Deserialize, Serialize)]
+pub(super) struct Oversized {
+    /// The number of words that have not ended, once the command's first line is read.
+    words_left: Option<usize>,
+    /// The number of bytes before the end of the current word, once its length is read.
+    bytes_left: Option<usize>,
+    skipped_bytes: usize,
+}
+
+impl Oversized {
+    /// Removes the command from the input. If it is incomplete, at most a part of one line stays there.
+    pub(super) fn skip(&mut self, input: &mut &[u8]) -> Result<(), ParseError> {
+        while self.words_left != Some(0) {
+            let mut cursor = Cursor { input, position: 0 };
+            match (self.words_left, self.bytes_left) {
+                _ if input.is_empty() => return Err(ParseError::Incomplete),
+                (None, _) => self.words_left = Some(cursor.length(b'*')?),
+                (_, None) => self.bytes_left = Some(cursor.length(b'$')?),
+                (Some(words), Some(0)) => {
+                    cursor.expect(b'\r')?;
+                    cursor.expect(b'\n')?;
+                    self.words_left = Some(words - 1);
+                    self.bytes_left = None;
+                }
+                (_, Some(bytes)) => {
+                    cursor.position = bytes.min(input.len());
+                    self.bytes_left = Some(bytes - cursor.position);
+                }
+            }
+            self.skipped_bytes += cursor.position;
+            *input = &input[cursor.position..];
+            if self.skipped_bytes + self.bytes_left.unwrap_or(0) > MAX_SKIPPED_BYTES
+                || self.words_left > Some(MAX_SKIPPED_BYTES / MIN_WORD_BYTES)
+            {
+                return Err(ParseError::TooLong);
+            }
+        }
+        Ok(())
+    }
 }
 
 struct Cursor<'a> {
@@ -160,6 +207,43 @@ mod tests {
                     );
                 }
             }
+        }
+    }
+
+    #[test]
+    fn skipping_ends_where_parsing_does_however_the_input_is_split() {
+        for seed in 0..30_000 {
+            let mut random = Rng::with_seed(seed);
+            let mut input = [encode(&command(&mut random)), text(&mut random, 4)].concat();
+            let damaged = random.usize(2..input.len());
+            input.splice(damaged..damaged, text(&mut random, 2));
+            let mut oversized = Oversized::default();
+            let (mut start, mut end) = (0, 0);
+            let mut result = Err(ParseError::Incomplete);
+            while result == Err(ParseError::Incomplete) && end < input.len() {
+                assert!(end - start <= MAX_DIGITS + 2, "seed {seed}");
+                end = input.len().min(end + random.usize(1..20));
+                let mut rest = &input[start..end];
+                result = oversized.skip(&mut rest);
+                start = end - rest.len();
+            }
+            let expected = parse(&input).map(|(_, rest)| rest);
+            assert_eq!(result.map(|()| &input[start..]), expected, "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn skipping_has_a_bound_too() {
+        let skip = |mut input: &[u8]| Oversized::default().skip(&mut input);
+        let largest = MAX_SKIPPED_BYTES - b"*1\r\n$16000000\r\n\r\n".len();
+        assert_eq!(skip(&encode(&[vec![0; largest]])), Ok(()));
+        for input in [
+            &encode(&[vec![0; largest + 1]])[..],
+            b"*1\r\n$17000000\r\n",
+            b"*9000000\r\n",
+            b"*99999999999999999999",
+        ] {
+            assert_eq!(skip(input), Err(ParseError::TooLong));
         }
     }
 

@@ -7,7 +7,7 @@ use super::{
     client::{Redis, encode, file, summary},
     start, with_token,
 };
-use crate::gateway::support::DEADLINE;
+use crate::gateway::support::{DEADLINE, until};
 
 fn quota() -> String {
     file(&[("all", "quota = '1000 requests/month'")])
@@ -34,10 +34,25 @@ async fn handshakes_are_served_and_other_commands_leave_the_connection_open() {
             ("SCRIPT LOAD a", "-WEIR.TAKE"),
             ("PING", "+PONG"),
             ("PING a\r\nb", "a\r\nb"),
+            ("echo a\r\nb", "a\r\nb"),
+            ("ECHO", "-ECHO MESSAGE"),
+            ("UNWATCH", "+OK"),
+            ("UNWATCH a", "-wrong arguments"),
             ("QUIT", "+OK"),
         ])
         .await;
     assert!(redis.reply().await.is_null());
+}
+
+#[tokio::test]
+async fn empty_lines_between_commands_are_ignored() {
+    let gate = start(&quota()).await;
+    let mut redis = Redis::to(&gate).await;
+    let ping = &encode("PING")[..];
+    for parts in [[b"\r\n", ping, b"\r"], [b"\n", ping, b"\r\n"]] {
+        redis.send(&parts.concat()).await;
+        assert_eq!(redis.reply().await, "+PONG");
+    }
 }
 
 #[tokio::test]
@@ -50,13 +65,101 @@ async fn a_pipelined_transaction_counts_nothing() {
     for reply in redis.replies(3).await {
         assert!(summary(&reply).contains("transaction=False"), "{reply}");
     }
+    redis.expect(&[("WEIR.TAKE send", "allowed 999 all")]).await;
+}
+
+#[tokio::test]
+async fn a_transaction_in_several_packets_counts_nothing() {
+    let gate = start(&quota()).await;
+    let mut redis = Redis::to(&gate).await;
+    for end in [
+        ("EXEC", "-no transactions"),
+        ("DISCARD", "+OK"),
+        ("RESET", "+RESET"),
+    ] {
+        redis
+            .expect(&[
+                ("MULTI", "+OK"),
+                ("WEIR.TAKE send", "-no transactions"),
+                ("CL.THROTTLE a 1 1 1", "-no transactions"),
+                end,
+                ("WEIR.PEEK send", "allowed 1000 all"),
+            ])
+            .await;
+    }
+}
+
+#[tokio::test]
+async fn reset_ends_the_authentication_and_returns_to_resp2() {
+    let gate = with_token(&quota()).start().await;
+    let mut redis = Redis::to(&gate).await;
+    let hello = redis.call(format!("HELLO 3 AUTH default {TOKEN}")).await;
     redis
         .expect(&[
+            ("RESET send", "-WEIR.RESET"),
             ("WEIR.TAKE send", "allowed 999 all"),
-            ("MULTI", "-no transactions"),
+            ("RESET", "+RESET"),
+            ("WEIR.TAKE send", "-NOAUTH"),
+            ("ECHO a", "-NOAUTH"),
+            ("UNWATCH", "-NOAUTH"),
+            ("CLIENT ID", "-NOAUTH"),
+            ("RESET", "+RESET"),
+            (&format!("AUTH {TOKEN}"), "+OK"),
             ("WEIR.TAKE send", "allowed 998 all"),
         ])
         .await;
+    assert_eq!(redis.call("HELLO").await[5], 2);
+    assert_eq!(redis.call("CLIENT ID").await, hello["map"][7]);
+}
+
+#[tokio::test]
+async fn an_oversized_command_is_an_error_and_its_pipeline_goes_on() {
+    let gate = start(&quota()).await;
+    let mut redis = Redis::to(&gate).await;
+    let take = encode("WEIR.TAKE send");
+    let mut left = 1_000;
+    // The second value looks like commands, and the third one is many words.
+    for value in [
+        b"a".repeat(17_000),
+        take.repeat(100_000),
+        b"a ".repeat(9_000),
+    ] {
+        let oversized = encode([b"WEIR.TAKE send to ", &value[..]].concat());
+        redis.send(&[&take[..], &oversized, &take].concat()).await;
+        let replies = redis.replies(3).await;
+        left -= 2;
+        assert_eq!(replies[1], "-ERR a command has at most 16384 bytes");
+        assert_eq!(replies[2][1], left);
+    }
+}
+
+#[tokio::test]
+async fn an_oversized_command_before_the_token_ends_its_connection() {
+    let gate = with_token(&quota()).start().await;
+    let mut redis = Redis::to(&gate).await;
+    redis.send(b"*1\r\n$17000\r\n").await;
+    assert!(summary(&redis.reply().await).starts_with("-ERR Protocol error"));
+    assert!(redis.reply().await.is_null());
+}
+
+#[tokio::test]
+async fn a_reload_keeps_the_id_and_the_position_in_an_oversized_command() {
+    let gate = start(&quota()).await;
+    let mut redis = Redis::to(&gate).await;
+    let oversized = encode(format!("WEIR.TAKE send to {}", "a".repeat(17_000)));
+    let (first, rest) = oversized.split_at(500);
+    redis.send(&[&encode("CLIENT ID"), first].concat()).await;
+    let id = redis.reply().await;
+    gate.reload().await;
+    until("the old process has ended", async || {
+        gate.running().len() == 1
+    })
+    .await;
+    redis.send(rest).await;
+    assert!(summary(&redis.reply().await).starts_with("-ERR a command has at most"));
+    assert_eq!(redis.call("CLIENT ID").await, id);
+    let next = Redis::to(&gate).await.call("CLIENT ID").await;
+    assert!(next.as_i64().unwrap() > id.as_i64().unwrap());
 }
 
 #[tokio::test]
@@ -120,7 +223,8 @@ async fn a_malformed_command_ends_only_its_connection_and_counts_nothing() {
         b"*-1\r\n",
         b"*2\r\n$9\r\nWEIR.TAKE\r\n+send\r\n",
         b"*2\r\n$9\r\nWEIR.TAKE\r\n$4\r\nsendxx",
-        &encode(format!("WEIR.TAKE send to {}", "a".repeat(17_000))),
+        b"*1\r\n$17000000\r\n",
+        b"*9000\r\n+send\r\n",
     ] {
         let mut redis = Redis::to(&gate).await;
         redis
@@ -146,11 +250,23 @@ async fn stalled_connections_are_closed_and_idle_ones_are_not() {
     let mut anonymous = Redis::to(&gate).await;
     let mut incomplete = connect().await;
     incomplete.send(b"*1\r\n$4\r\nPI").await;
+    let mut oversized = connect().await;
+    oversized.send(b"*1\r\n$17000\r\nPI").await;
+    let mut reset = connect().await;
+    reset.expect(&[("RESET", "+RESET")]).await;
     let mut not_reading = connect().await;
     let echo = encode(format!("PING {}", "a".repeat(16_000)));
     let closed = async { while not_reading.0.write_all(&echo).await.is_ok() {} };
     timeout(DEADLINE, closed).await.unwrap();
     assert!(incomplete.reply().await.is_null());
     assert!(anonymous.reply().await.is_null());
-    idle.expect(&[("PING", "+PONG")]).await;
+    assert!(oversized.reply().await.is_null());
+    assert!(reset.reply().await.is_null());
+    // An old connection has time to send the token again.
+    idle.expect(&[
+        ("PING", "+PONG"),
+        ("RESET", "+RESET"),
+        (&format!("AUTH {TOKEN}"), "+OK"),
+    ])
+    .await;
 }
