@@ -157,6 +157,9 @@ pub(crate) fn become_applications(
         Need::Applications,
         Need::RedisClient,
     ])?;
+    if options.needs_compiled_clients() {
+        setup::run(&[Need::CompiledClients])?;
+    }
     if options.needs_throttlecrab() {
         setup::run(&[Need::RivalLimiter])?;
     }

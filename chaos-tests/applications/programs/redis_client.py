@@ -8,6 +8,8 @@ import redis
 def text(reply):
     if isinstance(reply, Exception):
         return f"error: {type(reply).__name__}: {reply}"
+    if isinstance(reply, int):
+        return str(reply)
     return ",".join(value.decode() if isinstance(value, bytes) else str(value) for value in reply)
 
 

@@ -18,7 +18,7 @@ pub(crate) fn blocks(
 
 /// Returns the comment in the first line of a block.
 pub(crate) fn title(text: &str) -> Option<&str> {
-    let first = text.lines().next()?;
+    let first = text.lines().next()?.trim_start_matches("<?php ");
     first
         .strip_prefix("# ")
         .or_else(|| first.strip_prefix("// "))

@@ -18,7 +18,7 @@ pub enum Applications {
 pub struct Test {
     /// Only these trials
     trials: Vec<Trial>,
-    /// Leave out quiet streams, slow uploads and throttlecrab, and try fewer paths, reloads and kills
+    /// Leave out quiet streams, slow uploads, throttlecrab, Go and redis-rs, and try fewer paths, reloads and kills
     #[arg(long)]
     pub short: bool,
     /// The seed of the random paths and calls
@@ -38,6 +38,14 @@ pub enum Trial {
     Quota,
     /// Customers of a language model behind three gates: a flood, minimums, a raised quota, and the month's usage
     Customers,
+    /// A paid API's invoice equals its own books through a stall and reloads
+    Invoice,
+    /// With kills, that invoice is never too high, and is marked as incomplete
+    InvoiceKills,
+    /// The manual's login with a penalty and a reset
+    Penalty,
+    /// The manual's examples for PHP, Ruby and Go, and redis-rs, each on one connection
+    Languages,
     /// The manual's page for sellers of an API
     Selling,
     /// redis-cli, redis-py, ioredis, node-redis and curl ask a gate, with and without a token
@@ -85,6 +93,12 @@ impl Test {
     #[must_use]
     pub fn needs_throttlecrab(&self) -> bool {
         !self.short && self.selected().contains(&Trial::Throttle)
+    }
+
+    /// Returns true if a trial runs the Redis clients of Go and Rust.
+    #[must_use]
+    pub fn needs_compiled_clients(&self) -> bool {
+        !self.short && self.selected().contains(&Trial::Languages)
     }
 
     /// Returns true if the command line names a trial.

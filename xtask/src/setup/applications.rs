@@ -24,6 +24,13 @@ pub(super) fn install() -> Result<()> {
     })
 }
 
+/// Builds `redis-rs/debug/redis-rs-client` among the tools.
+pub(super) fn redis_rs() -> Result<()> {
+    let mut build = shell::cargo("build --locked --manifest-path");
+    build.arg(shell::root().join(PROGRAMS).join("redis-rs/Cargo.toml"));
+    shell::run(build.arg("--target-dir").arg(tools().join("redis-rs")))
+}
+
 /// Fills a directory anew, unless a complete installation from the same list of versions is there.
 fn pinned(name: &str, list: &str, install: fn(&Path, &Path) -> Result<()>) -> Result<()> {
     let list = shell::root().join(PROGRAMS).join(list);

@@ -51,6 +51,7 @@ pub(crate) fn install(needs: &[Need]) -> Result<()> {
             Need::Applications => {
                 applications::install().context("cannot install the applications")?
             }
+            Need::CompiledClients => applications::redis_rs().context("cannot build redis-rs")?,
             Need::Emulator => {
                 unpacked("wireguard-tools", "usr/bin/wg")?;
                 unpacked("xdp-tools", "usr/sbin/xdp-filter")?;

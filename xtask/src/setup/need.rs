@@ -51,6 +51,8 @@ pub(crate) enum Need {
     BanSources,
     /// The servers and clients that run behind a gate.
     Applications,
+    /// Go with Redigo, and a program with redis-rs among the tools.
+    CompiledClients,
     /// `redis-cli`, with the rest of Redis 8 if `micromamba` can install it.
     RedisClient,
     /// HAProxy and `h2load`, for the benchmarks of the gateway.
@@ -120,6 +122,7 @@ impl Need {
         const BPFTOOL: (&str, &str, &str) = ("bpftool", "bpftool", "lists and loads programs of the kernel in tests");
         const XDP_FILTER: (&str, &str, &str) =
             ("libxdp1", "/usr/lib/ARCH-linux-gnu/bpf/xdpfilt_alw_ip.o", "xdp-filter, a rival and a neighbour");
+        const FAKETIME: (&str, &str, &str) = ("libfaketime", "/usr/lib/ARCH-linux-gnu/faketime", "sets wall clocks");
         const CHROMIUM: (&str, &str, &str) = ("chromium", "chromium", "a browser for tests");
         const LUA: (&str, &str, &str) = ("liblua5.3-0", "/usr/lib/ARCH-linux-gnu/liblua5.3.so.0", "a library of HAProxy");
         const OPENTRACING: (&str, &str, &str) =
@@ -148,7 +151,7 @@ impl Need {
             Self::Faults => &[
                 ETHTOOL,
                 NFTABLES,
-                ("libfaketime", "/usr/lib/ARCH-linux-gnu/faketime", "sets wall clocks"),
+                FAKETIME,
             ],
             Self::Netfilter => &[
                 ETHTOOL,
@@ -215,6 +218,14 @@ impl Need {
                 ("npm", "npm", "installs them, and is a client of the gate"),
                 ("git", "git", "a client of the gate"),
                 ("php-cli", "php", "runs an application behind a login proxy"),
+                ("php-redis", "/usr/share/doc/php-redis", "a client of the gate"),
+                ("ruby", "ruby", "runs an example of the manual"),
+                ("ruby-redis", "/usr/share/doc/ruby-redis", "a client of the gate"),
+                FAKETIME,
+            ],
+            Self::CompiledClients => &[
+                ("golang-go", "go", "compiles an example of the manual"),
+                ("golang-github-gomodule-redigo-dev", "/usr/share/gocode/src/github.com/gomodule/redigo", "a client of the gate"),
             ],
             Self::Browser => &[CHROMIUM],
             Self::Valgrind => &[("valgrind", "callgrind_control", "counts instructions")],
@@ -251,7 +262,7 @@ pub(super) fn packages(needs: impl IntoIterator<Item = Need>) -> Vec<Package> {
 pub(super) fn described(packages: &[Package]) -> String {
     packages
         .iter()
-        .map(|Package { name, purpose, .. }| format!("    {name:<27}{purpose}\n"))
+        .map(|Package { name, purpose, .. }| format!("    {name:<26} {purpose}\n"))
         .collect()
 }
 

@@ -111,15 +111,18 @@ fn tickets(client: &mut Client, customer: &str) {
     client.expect(&take(70), "1,0,");
 }
 
-/// Sends more commands than a gate decides at once, with a mistake among them.
+/// Sends more commands than a gate decides at once, with a mistake and an oversized one among them.
 fn pipeline(client: &mut Client, customer: &str) {
     const QUOTA: usize = 300;
     const MISTAKE: usize = 100;
     let take = format!("WEIR.TAKE bulk {customer}");
     let mut commands = vec![take.as_str(); QUOTA + 1];
-    commands.insert(MISTAKE, "WEIR.TAKE bulk");
+    let oversized = format!("{take} user {}", "a".repeat(20_000));
+    commands.splice(MISTAKE..MISTAKE, ["WEIR.TAKE bulk", &oversized]);
     let mut replies = client.send(&commands);
-    assert!(replies.remove(MISTAKE).starts_with("error: "));
+    for reply in replies.drain(MISTAKE..MISTAKE + 2) {
+        assert!(reply.starts_with("error: "), "{:?}: {reply}", client.kind);
+    }
     assert!(replies.remove(QUOTA).ends_with(",many,over_limit,"));
     for (remaining, reply) in replies.iter().rev().enumerate() {
         assert_eq!(

@@ -19,6 +19,8 @@ pub(super) enum Kind {
     NodeRedis,
     RedisCli,
     Curl,
+    /// curl with options that repeat a call after a timeout or a broken connection.
+    RepeatingCurl,
 }
 
 pub(super) struct Client {
@@ -33,7 +35,7 @@ impl Client {
             Kind::RedisPy => Some("python3 redis_client.py"),
             Kind::Ioredis => Some("node redis_client.mjs ioredis"),
             Kind::NodeRedis => Some("node redis_client.mjs node-redis"),
-            Kind::RedisCli | Kind::Curl => None,
+            Kind::RedisCli | Kind::Curl | Kind::RepeatingCurl => None,
         };
         let library = line.map(|line| Process::spawn_piped(command(line).args(token)));
         Self {
@@ -58,7 +60,7 @@ impl Client {
         let replies = if let Some(library) = &mut self.library {
             let line = library.ask(&commands.join("\t"));
             line.split('\t').map(str::to_owned).collect()
-        } else if self.kind == Kind::Curl {
+        } else if matches!(self.kind, Kind::Curl | Kind::RepeatingCurl) {
             self.curl(commands)
         } else {
             self.redis_cli(commands)
@@ -89,6 +91,9 @@ impl Client {
             let (url, body) = http_request(command);
             curl.args((index > 0).then_some("--next"));
             curl.args(["-sS", "--json", &body.to_string(), &url]);
+            if self.kind == Kind::RepeatingCurl {
+                curl.args("--max-time 3 --retry 30 --retry-delay 1 --retry-all-errors".split(' '));
+            }
             if let Some(token) = self.token {
                 curl.args(["--oauth2-bearer", token]);
             }
@@ -106,7 +111,7 @@ fn http_request(command: &str) -> (String, Value) {
     let words: Vec<&str> = command.split(' ').collect();
     let verb = words[0].trim_start_matches("WEIR.").to_lowercase();
     let mut body = match verb.as_str() {
-        "take" | "peek" => json!({ "action": words[1] }),
+        "take" | "peek" | "reset" => json!({ "action": words[1] }),
         _ => json!({ "ticket": words[1] }),
     };
     for field in words[2..].chunks(2) {
@@ -116,6 +121,9 @@ fn http_request(command: &str) -> (String, Value) {
 }
 
 fn http_reply(body: &Value) -> String {
+    if let Some(limits) = body.get("reset") {
+        return limits.to_string();
+    }
     let Some(allowed) = body["allowed"].as_bool() else {
         return format!("error: {body}");
     };

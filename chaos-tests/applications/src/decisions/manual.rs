@@ -29,15 +29,35 @@ const SERVERS: [(&str, u16); 3] = [
 
 pub(crate) fn run() {
     avoid_midnight();
+    let servers = follow_pages();
     assert_eq!(
-        follow_pages(),
+        servers.len(),
         SERVERS.len(),
         "the manual starts each server"
     );
+    suspend_customer();
 }
 
-/// Follows the pages, ends the servers that they have started, and returns their number.
-fn follow_pages() -> usize {
+/// Checks that both web applications respond to a suspended customer with 403, and ask for no retry.
+fn suspend_customer() {
+    let run = |line: &str| Ran::of(&mut shell(line)).text();
+    run("weir customer set acme --suspend --file app.toml");
+    let peek = format!("redis-cli -p {REDIS} WEIR.PEEK send-sms customer acme phone 1");
+    wait_until("the gate has the suspension", || {
+        run(&peek).contains("suspended")
+    });
+    for (_, port) in &SERVERS[1..] {
+        let response =
+            run(&format!("curl -si -X POST http://127.0.0.1:{port}/sms/1")).to_lowercase();
+        assert!(
+            response.starts_with("http/1.1 403") && !response.contains("retry-after"),
+            "{response}"
+        );
+    }
+}
+
+/// Follows the pages, and returns the servers that they have started.
+fn follow_pages() -> Vec<Process> {
     let mut servers = Vec::new();
     let mut written = BTreeSet::new();
     for (language, text) in blocks(PAGES) {
@@ -53,7 +73,7 @@ fn follow_pages() -> usize {
             }
         }
     }
-    servers.len()
+    servers
 }
 
 /// Returns a file that the manual shows.
@@ -61,6 +81,15 @@ pub(super) fn file(name: &str) -> &'static str {
     let found = blocks(PAGES).find(|(_, text)| title(text) == Some(name));
     found
         .unwrap_or_else(|| panic!("the manual has no {name}"))
+        .1
+}
+
+/// Returns the entries that a recipe adds to the requests file for an action.
+pub(super) fn entries(action: &str) -> &'static str {
+    let found = blocks(PAGES)
+        .find(|&(language, text)| language == "toml" && text.split('"').nth(1) == Some(action));
+    found
+        .unwrap_or_else(|| panic!("the manual has no action {action}"))
         .1
 }
 

@@ -2,7 +2,10 @@
 
 pub(crate) mod calls;
 mod client;
+pub(crate) mod invoice;
+pub(crate) mod languages;
 pub(crate) mod manual;
+pub(crate) mod penalty;
 pub(crate) mod quota;
 pub(crate) mod reloads;
 
@@ -17,14 +20,16 @@ use weir_testkit::Process;
 use crate::host::{self, serve};
 
 const REDIS: u16 = 9603;
+/// The keys of the gate file that open both ports.
+const PORTS: [(&str, &str); 2] = [
+    ("api.redis", "'127.0.0.1:9603'"),
+    ("api.http", "'127.0.0.1:9602'"),
+];
 const TOKEN: &str = "the-token-of-this-trial-0123456789";
 
 /// Starts a gate with both ports for applications.
 fn gate(requests: &str, token: Option<&str>) -> Process {
-    let mut settings = vec![
-        ("api.redis", "'127.0.0.1:9603'"),
-        ("api.http", "'127.0.0.1:9602'"),
-    ];
+    let mut settings = PORTS.to_vec();
     if let Some(token) = token {
         fs::write("/run/token", format!("{token}\n")).expect("a token file");
         settings.push(("api.token_file", "'/run/token'"));

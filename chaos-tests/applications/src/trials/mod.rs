@@ -62,6 +62,10 @@ pub(crate) fn run(trial: Trial, test: &Test) {
         Trial::Quota => decisions::quota::run(test),
         Trial::Calls => decisions::calls::run(),
         Trial::Manual => decisions::manual::run(),
+        Trial::Languages => decisions::languages::run(test),
+        Trial::Penalty => decisions::penalty::run(test),
+        Trial::Invoice => decisions::invoice::exact(test),
+        Trial::InvoiceKills => decisions::invoice::with_kills(test),
         Trial::Reloads => decisions::reloads::run(test),
         Trial::Throttle => decisions::throttle(test),
     }
