@@ -10,7 +10,6 @@ use std::{
 
 use tracing::info;
 use weir_counting::Counting;
-use weir_experiment::{Tally, TallyKey};
 use weir_gate_experiments::{Live, Outbox};
 use weir_model::{experiment::Record, exposition::Exposition};
 use weir_proto::gate::v1::FiguresQuestion;
@@ -98,9 +97,10 @@ impl RunningGate {
     /// Puts the live experiments among these records in force.
     pub(crate) async fn follow_records(&self, records: &[Record]) {
         let experiments = Live::all(records, &self.outbox.experiments.load());
-        self.outbox.experiments.store(Arc::new(experiments.clone()));
+        let before = self.outbox.experiments.swap(Arc::new(experiments.clone()));
         self.set_arms(experiments).await;
         self.outbox.awaits_node.store(false, Relaxed);
+        self.outbox.keep_ended(&before).await;
     }
 
     /// Replaces the experiments of the gateway and of the rate limit service. Returns true if that is a change.
@@ -129,16 +129,6 @@ impl RunningGate {
         true
     }
 
-    /// Takes the counts of all experiments since the last call.
-    pub(crate) fn take_tallies(&self) -> Vec<(TallyKey, Tally)> {
-        self.outbox
-            .experiments
-            .load()
-            .iter()
-            .filter_map(|live| live.take_tally())
-            .collect()
-    }
-
     /// Returns the figures for operators.
     pub(crate) async fn figures(&self, question: FiguresQuestion) -> Figures {
         let is_cut_off = self.counting.unreached_partitions() > 0;
@@ -161,6 +151,8 @@ impl RunningGate {
                 .as_ref()
                 .map(|path| path.display().to_string());
             gate.rejected_files = weir_console::rejected_files();
+            let usage = self.gateway.admission().usage();
+            gate.usage_problem = usage.and_then(|usage| usage.problem());
         }
         figures
     }

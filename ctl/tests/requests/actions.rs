@@ -164,6 +164,20 @@ fn a_reset_takes_the_key_of_an_explanation_or_the_values_of_a_call() {
 }
 
 #[test]
+fn a_reset_says_if_the_key_was_in_use_and_prints_its_parts() {
+    let gate = lone_gate();
+    assert!(take(&gate, "post customer=a user=b/c"));
+    let misread = ask(&gate, "limits reset users a/b/c,post").text();
+    assert!(
+        misread.contains("had used nothing") && misread.contains("customer: a/b\n  user: c"),
+        "{misread}"
+    );
+    let reset = ask(&gate, "limits reset users a/b%2Fc,post --json").json();
+    assert_eq!(reset["existed"], true);
+    assert_eq!(reset["parts"]["user"], "b/c");
+}
+
+#[test]
 fn a_reset_names_the_bucket_of_one_plan_or_those_of_all() {
     let gate = gate_alone(&FILE.replace(r#""unlimited""#, r#""1 requests/day""#));
     wait_until("the gate explains calls", || {

@@ -38,6 +38,10 @@ impl ActionRules {
         }
     }
 
+    pub(crate) const fn reads_cost(&self) -> bool {
+        self.has_requests || self.has_credits
+    }
+
     /// Counts the amounts of a call that none of the limits reads.
     #[inline]
     pub(crate) fn count_unread(&self, cost: Option<u64>, tokens: Option<u64>) {

@@ -36,6 +36,8 @@ impl Admission {
                 ends_in_ms: millis(end.saturating_duration_since(now)),
                 action: call.action.action.clone(),
                 reads_tokens: call.reads_tokens,
+                reads_cost: call.reads_cost,
+                cost_limits: call.cost_limits,
                 charges: Some(call.counted.export()),
                 token_limits: call
                     .token_limits
@@ -86,6 +88,8 @@ impl Admission {
             usage,
             action: self.call_counters(&open.action),
             reads_tokens: open.reads_tokens,
+            reads_cost: open.reads_cost,
+            cost_limits: open.cost_limits,
         };
         let ticket = Ticket(u128::from_be_bytes(open.ticket.try_into().ok()?));
         let hold = Duration::from_millis(open.ends_in_ms).min(MAX_REFUND_AGE);

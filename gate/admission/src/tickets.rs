@@ -64,6 +64,10 @@ pub(crate) struct HeldCall {
     pub(crate) action: Arc<CallCounters>,
     /// True if a limit of the action counts tokens.
     pub(crate) reads_tokens: bool,
+    /// True if a limit of the action counts requests or credits.
+    pub(crate) reads_cost: bool,
+    /// A bit for the position of each such limit that has counted the call.
+    pub(crate) cost_limits: u32,
 }
 
 struct Holding {
@@ -136,11 +140,19 @@ impl Tickets {
         ticket
     }
 
-    /// Frees the slots of a ticket, and sets its tokens. Returns `None` if it is not open.
-    pub(crate) fn settle(&self, ticket: &[u8], tokens: Option<u32>) -> Option<()> {
+    /// Frees the slots of a ticket, and sets its amounts. Returns `None` if it is not open.
+    pub(crate) fn settle(
+        &self,
+        ticket: &[u8],
+        cost: Option<u32>,
+        tokens: Option<u32>,
+    ) -> Option<()> {
         let mut holding = self.redeem(ticket)?;
         if let Some(usage) = &mut holding.usage {
-            usage.settle(tokens.map(u64::from));
+            usage.settle(cost.map(u64::from), tokens.map(u64::from));
+        }
+        if let Some(cost) = cost {
+            holding.settle_cost(cost, tokens.is_some());
         }
         if let Some(tokens) = tokens {
             if !holding.reads_tokens {
@@ -206,6 +218,21 @@ impl Tickets {
 
     fn lock(&self) -> MutexGuard<'_, Open> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl HeldCall {
+    /// Corrects the limits in requests, and those in credits unless the settlement `has_tokens` for them.
+    fn settle_cost(&mut self, cost: u32, has_tokens: bool) {
+        if !self.reads_cost {
+            self.action.count_unread(Amount::Cost);
+        }
+        for (index, bit) in (0..self.counted.outcomes().len()).zip(0..u32::BITS) {
+            let takes_tokens = has_tokens && self.token_limits.iter().any(|limit| limit.0 == index);
+            if self.cost_limits & (1 << bit) != 0 && !takes_tokens {
+                self.counted.settle(index, cost.into());
+            }
+        }
     }
 }
 

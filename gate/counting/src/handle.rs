@@ -224,7 +224,12 @@ impl Counting {
 
     /// Hands all counters to the other servers, or else writes them to the disk. Later charges go to the others.
     pub async fn shutdown(&self) {
-        self.0.membership.leave().await;
+        self.0.membership.leave(false).await;
+    }
+
+    /// Like [`Self::shutdown`], for the old process of a reload, whose file the new one does not need.
+    pub async fn hand_over(&self) {
+        self.0.membership.leave(true).await;
     }
 
     /// Returns the time for which a request waits for the owners of elastic limits. It grows with the round trip to

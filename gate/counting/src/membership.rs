@@ -224,7 +224,7 @@ impl Membership {
     }
 
     /// Hands all partitions over. The server still asks the other owners afterwards.
-    pub(crate) async fn leave(&self) {
+    pub(crate) async fn leave(&self, is_reload: bool) {
         let hub = &self.hub;
         // The table of a fleet names this gate as an owner until the end, so new gates need a link to it.
         if self.file.is_none() {
@@ -238,8 +238,11 @@ impl Membership {
             hub.wait_until(LAST_REQUESTS_TIMEOUT, Engine::has_left)
                 .await;
         }
+        let is_handed_over = is_reload && hub.statistics().partitions == 0;
         if let Some(keeper) = &self.keeper
-            && timeout(WRITE_TIMEOUT, keeper.finish()).await.is_err()
+            && timeout(WRITE_TIMEOUT, keeper.finish(is_handed_over))
+                .await
+                .is_err()
         {
             warn!("the disk did not take the last counters in time");
         }

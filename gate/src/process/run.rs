@@ -185,7 +185,7 @@ async fn hand_over(mut applications: Servers, relay: Relay, parts: &RunningGate,
         applications.drain(drain).await;
         parts.gateway.admission().close_tickets();
     };
-    tokio::join!(late_calls, parts.counting.shutdown());
+    tokio::join!(late_calls, parts.counting.hand_over());
 }
 
 /// Starts the counters and the sources of limits. No port accepts clients yet.

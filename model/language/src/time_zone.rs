@@ -8,6 +8,8 @@ use crate::suggest::closest;
 
 /// Maximum number of characters of an unknown name that are compared and repeated.
 const MAX_NAME_CHARS: usize = 64;
+/// The length up to which a name in capitals is taken for an abbreviation.
+const MAX_ABBREVIATION_BYTES: usize = 4;
 
 /// A name that the IANA database does not have.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -39,6 +41,9 @@ pub fn named(name: &str) -> Result<TimeZone, UnknownTimeZone> {
 fn nearest(name: &str) -> Option<String> {
     fn city(name: &str) -> &str {
         name.rsplit('/').next().unwrap_or(name)
+    }
+    if name.len() <= MAX_ABBREVIATION_BYTES && name.bytes().all(|byte| byte.is_ascii_uppercase()) {
+        return None;
     }
     let is_place = |name: &str| name.contains('/') && !name.starts_with("Etc/");
     let database = TimeZoneDatabase::bundled();

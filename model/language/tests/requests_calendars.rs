@@ -101,6 +101,7 @@ fn mistakes_are_named() {
             "did you mean \"America/New_York\"",
         ),
         ("quota = '1 requests/day'; time_zone = '+01:00'", "IANA"),
+        ("quota = '1 requests/day'; time_zone = 'CEST'", "IANA"),
         (
             "quota = '1 requests/h'; time_zone = 'UTC'",
             "per day or month",

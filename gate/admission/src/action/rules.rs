@@ -10,7 +10,7 @@ use super::{
     decision::{CallDecision, Finding},
     error::CallError,
     fields::Field,
-    settlement::token_limits,
+    settlement::{cost_limits, token_limits},
 };
 use crate::{
     action_rules::ActionRules,
@@ -165,6 +165,8 @@ impl ActionRules {
                 blank,
                 HeldCall {
                     token_limits: token_limits(&step.items, &step.counted),
+                    cost_limits: cost_limits(&step.items, &step.counted),
+                    reads_cost: self.reads_cost(),
                     counted: step.counted,
                     usage,
                     action: self.counters.clone(),

@@ -10,13 +10,15 @@ use super::{
 use crate::{item::Item, shared::Admission, tickets::TokenLimits};
 
 impl Admission {
-    /// Frees the slots of a ticket, and sets its tokens to those in `fields`, also beyond the limits.
+    /// Frees the slots of a ticket, and sets its amounts to those in `fields`, also beyond the limits.
     pub fn settle(&self, ticket: &[u8], fields: &[Field<'_>]) -> Result<CallDecision, CallError> {
-        let [tokens] = values(fields, ["tokens"], &[])?;
-        let tokens = tokens
-            .amount()?
-            .map(|tokens| u32::try_from(tokens).unwrap_or(u32::MAX));
-        Ok(reply(self.tickets().settle(ticket, tokens)))
+        let [cost, tokens] = values(fields, ["cost", "tokens"], &[])?;
+        let clamp = |amount| u32::try_from(amount).unwrap_or(u32::MAX);
+        Ok(reply(self.tickets().settle(
+            ticket,
+            cost.amount()?.map(clamp),
+            tokens.amount()?.map(clamp),
+        )))
     }
 
     /// Gives back all that the call of a ticket has taken.
@@ -35,7 +37,7 @@ fn reply(redeemed: Option<()>) -> CallDecision {
     redeemed.map_or_else(CallDecision::unknown_ticket, |()| CallDecision::default())
 }
 
-/// Returns the limits that a settlement of this call will correct.
+/// Returns the limits that the `tokens` of a settlement will correct.
 pub(super) fn token_limits(items: &[Item], counted: &Reservation) -> TokenLimits {
     (items.iter().zip(counted.outcomes()).enumerate())
         .filter(|(_, (item, outcome))| {
@@ -43,4 +45,15 @@ pub(super) fn token_limits(items: &[Item], counted: &Reservation) -> TokenLimits
         })
         .map(|(index, (item, _))| (index, item.rule.name.clone(), item.rule.counters.clone()))
         .collect()
+}
+
+/// Returns a bit for the position of each limit that its `cost` will correct. An action has at most 16 limits.
+pub(super) fn cost_limits(items: &[Item], counted: &Reservation) -> u32 {
+    let reads_cost = |item: &Item| match &item.rule.limit.cost {
+        Some(unit) => unit.credit_unit.is_some(),
+        None => item.allowance.period().is_some(),
+    };
+    (items.iter().zip(counted.outcomes()).rev()).fold(0, |bits, (item, outcome)| {
+        bits << 1 | u32::from(reads_cost(item) && outcome.verdict == Verdict::Within)
+    })
 }

@@ -61,9 +61,12 @@ impl Deferred {
         })
     }
 
-    /// Confirms the tokens of the call, or replaces them.
-    pub(crate) const fn settle(&mut self, tokens: Option<u64>) {
+    /// Confirms the amounts of the call, or replaces them.
+    pub(crate) const fn settle(&mut self, cost: Option<u64>, tokens: Option<u64>) {
         self.is_settled = true;
+        if let (Some(sums), Some(cost)) = (&mut self.sums, cost) {
+            sums.cost = cost;
+        }
         if let (Some(sums), Some(tokens)) = (&mut self.sums, tokens) {
             sums.tokens = tokens;
             sums.estimated_tokens = 0;

@@ -4,6 +4,9 @@
 //! ended, and deletes them once its own file has their counters. A long file is replaced in the same way, a few
 //! partitions at a time, so that no second set of all counters is ever in memory.
 //!
+//! The old process of a reload hands its counters over by link, and notes that beside its file. Taking that file in would
+//! undo the resets and refunds since then, so it only serves if the new process has never had a link, or was killed.
+//!
 //! Services with other secrets may share the directory. Their files have another label, and are left alone.
 
 use std::{
@@ -42,8 +45,15 @@ const MAX_KEYS_PER_WRITE: usize = 16_384;
 
 /// The handle of the thread. The thread ends with it.
 pub(crate) struct Keeper {
-    finish: mpsc::SyncSender<oneshot::Sender<()>>,
+    finish: mpsc::SyncSender<Finish>,
     is_failing: Arc<AtomicBool>,
+}
+
+/// The request for the last write.
+struct Finish {
+    /// True if the new process of a reload, or its peers, have taken all partitions.
+    is_handed_over: bool,
+    done: oneshot::Sender<()>,
 }
 
 /// Invariant: the files here and the engine's changed keys together have every counter, unless a write has failed.
@@ -61,6 +71,14 @@ struct Files {
     /// The files that the log has named as unreadable.
     unreadable: BTreeSet<StoreId>,
     is_failing: Arc<AtomicBool>,
+}
+
+/// The state of another file in the directory.
+#[derive(PartialEq)]
+enum Found {
+    /// A running process of this service has it.
+    Locked,
+    Other,
 }
 
 impl Keeper {
@@ -91,28 +109,35 @@ impl Keeper {
     }
 
     /// Writes the last changes, and leaves the file to the next process.
-    pub(crate) async fn finish(&self) {
+    pub(crate) async fn finish(&self, is_handed_over: bool) {
         let (done, is_done) = oneshot::channel();
-        let _ = self.finish.try_send(done);
+        let _ = self.finish.try_send(Finish {
+            is_handed_over,
+            done,
+        });
         let _ = is_done.await;
     }
 }
 
 impl Files {
-    fn run(
-        mut self,
-        hub: &Weak<Hub>,
-        finishing: &mpsc::Receiver<oneshot::Sender<()>>,
-    ) -> Option<()> {
+    fn run(mut self, hub: &Weak<Hub>, finishing: &mpsc::Receiver<Finish>) -> Option<()> {
         loop {
             self.save(&*hub.upgrade()?);
             let finish = finishing.recv_timeout(PERIOD);
             let hub = hub.upgrade()?;
-            if let Ok(done) = finish {
+            if let Ok(Finish {
+                is_handed_over,
+                done,
+            }) = finish
+            {
+                self.absorb_handed_over(&hub, false);
                 self.save(&hub);
                 // The file may have been damaged since its first writes.
                 self.start_next_file();
                 let _ = self.catch_up(&hub);
+                if is_handed_over {
+                    let _ = File::create(note_of(&self.store.path()));
+                }
                 drop(self);
                 return done.send(()).ok();
             }
@@ -136,24 +161,56 @@ impl Files {
         others.retain(|&id| id != self.store.id);
         self.unreadable.retain(|id| others.contains(id));
         self.unlabelled.retain(&others);
+        let mut is_alone = true;
         for id in others {
-            let path = path_of(&self.directory, id);
-            if let Err(error) = self.absorb_file(id, &path, hub)
-                && self.unreadable.insert(id)
-            {
-                warn!(file = %path.display(), %error, "cannot read earlier counters; counting without them, and trying again");
+            is_alone &= self.try_absorb(id, hub, false) != Some(Found::Locked);
+        }
+        self.absorb_handed_over(hub, is_alone);
+    }
+
+    /// Discards the files whose counters have come by link. Without a link it takes them in, if no other process of
+    /// this service runs from which they could still come.
+    fn absorb_handed_over(&mut self, hub: &Hub, is_alone: bool) {
+        for id in identities(&self.directory).unwrap_or_default() {
+            if note_of(&path_of(&self.directory, id)).exists() {
+                self.try_absorb(id, hub, is_alone);
             }
         }
     }
 
-    fn absorb_file(&mut self, id: StoreId, path: &Path, hub: &Hub) -> io::Result<()> {
+    fn try_absorb(&mut self, id: StoreId, hub: &Hub, is_alone: bool) -> Option<Found> {
+        let path = path_of(&self.directory, id);
+        let found = self.absorb_file(id, &path, hub, is_alone);
+        if let Err(error) = &found
+            && self.unreadable.insert(id)
+        {
+            warn!(file = %path.display(), %error, "cannot read earlier counters; counting without them, and trying again");
+        }
+        found.ok()
+    }
+
+    fn absorb_file(
+        &mut self,
+        id: StoreId,
+        path: &Path,
+        hub: &Hub,
+        is_alone: bool,
+    ) -> io::Result<Found> {
         let label = label_of(path)?;
         if label.map_or_else(|| self.unlabelled.is_read(id), |label| label != self.label) {
-            return Ok(());
+            return Ok(Found::Other);
         }
         let Some(file) = open_locked(path)? else {
-            return Ok(());
+            return Ok(Found::Locked);
         };
+        if note_of(path).exists() {
+            if hub.has_had_link() {
+                self.absorbed.push((path.to_owned(), file));
+                return Ok(Found::Other);
+            } else if !is_alone {
+                return Ok(Found::Other);
+            }
+        }
         if label.is_none() {
             // Its process has ended, and another service may need it at the same time.
             file.unlock()?;
@@ -168,7 +225,7 @@ impl Files {
         })?;
         if content.table.is_some() {
             self.unlabelled.skip(id);
-            return Ok(());
+            return Ok(Found::Other);
         }
         // A file without counters is of no use to another service.
         if label.is_some() || latest.is_empty() && file.try_lock().is_ok() {
@@ -186,7 +243,7 @@ impl Files {
         if let Some(damage) = content.damage {
             warn!(file = %path.display(), "using only a part of the counters: {damage}");
         }
-        Ok(())
+        Ok(Found::Other)
     }
 
     /// Writes all that the file lacks, and logs when that begins or ceases to fail.
@@ -228,8 +285,13 @@ impl Files {
             self.store.mark_compact();
         }
         // A file that cannot be deleted stays locked, so that it is not taken in again.
-        self.absorbed
-            .retain(|(path, _)| fs::remove_file(path).is_err() && path.exists());
+        self.absorbed.retain(|(path, _)| {
+            let stays = fs::remove_file(path).is_err() && path.exists();
+            if !stays {
+                let _ = fs::remove_file(note_of(path));
+            }
+            stays
+        });
         self.unlabelled.confirm();
         if let Some(replaced) = self.replaced.take() {
             let _ = fs::remove_file(replaced.path());
@@ -275,4 +337,9 @@ impl Files {
         }
         self.store.append(&records, now().unix)
     }
+}
+
+/// Returns the path of the empty file which says that the counters of this one were handed over.
+fn note_of(path: &Path) -> PathBuf {
+    path.with_added_extension("handed-over")
 }

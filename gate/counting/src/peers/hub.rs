@@ -248,6 +248,10 @@ impl Hub {
         timeout(limit, waiting).await.is_ok()
     }
 
+    pub(crate) fn has_had_link(&self) -> bool {
+        self.lock().last_link > 0
+    }
+
     pub(crate) fn is_linked(&self, member: GateId) -> bool {
         self.lock().links.contains_key(&member)
     }

@@ -63,7 +63,7 @@ impl Verb {
         match self {
             Self::Take => "WEIR.TAKE ACTION [FIELD VALUE]...",
             Self::Peek => "WEIR.PEEK ACTION [FIELD VALUE]...",
-            Self::Settle => "WEIR.SETTLE TICKET [tokens N]",
+            Self::Settle => "WEIR.SETTLE TICKET [tokens N] [cost N]",
             Self::Cancel => "WEIR.CANCEL TICKET",
             Self::Reset => "WEIR.RESET ACTION [FIELD VALUE]...",
         }

@@ -2,6 +2,7 @@
 
 use super::{
     client::{Redis, file},
+    reload::reload_completely,
     start,
     tickets::ticket,
 };
@@ -42,5 +43,25 @@ async fn an_amount_that_no_limit_reads_is_counted_and_logged_once() {
         assert_eq!(gate.metric(&series).await, unread);
         gate.logs(WARNING).await;
         assert_eq!(gate.log().matches(WARNING).count(), 1);
+    }
+}
+
+#[tokio::test]
+async fn a_settlement_corrects_the_limits_that_read_its_amounts() {
+    for (amounts, left) in [("cost 7", [99, 93, 93]), ("cost 30 tokens 5", [95, 95, 70])] {
+        let gate = start(&file(&[
+            ("a", "quota = '100 tokens/month'"),
+            ("b", "quota = '100 credits/month'"),
+            ("c", "quota = '100 requests/month'"),
+        ]))
+        .await;
+        let mut redis = Redis::to(&gate).await;
+        let ticket = ticket(&mut redis, "hold 1h cost 20").await;
+        reload_completely(&gate).await;
+        redis
+            .expect(&[(&format!("WEIR.SETTLE {ticket} {amounts}"), "allowed -1")])
+            .await;
+        let reply = redis.call("WEIR.PEEK send with_limits 1").await;
+        assert_eq!([0, 1, 2].map(|limit| reply[6][limit][2].clone()), left);
     }
 }

@@ -1,5 +1,8 @@
 //! `WEIR.RESET` and `DEL`.
 
+use std::fs;
+
+use nix::sys::signal::Signal;
 use serde_json::json;
 
 use super::{
@@ -10,7 +13,7 @@ use super::{
     start,
     tickets::ticket,
 };
-use crate::gateway::support::Gate;
+use crate::gateway::support::{Gate, until};
 
 #[tokio::test]
 async fn a_reset_ends_the_count_and_the_block_of_one_key_whichever_gate_owns_it() {
@@ -135,4 +138,45 @@ async fn a_call_that_is_admitted_in_advance_after_a_reset_gets_its_refund() {
             ])
             .await;
     }
+}
+
+#[tokio::test]
+async fn the_file_of_a_replaced_process_undoes_no_reset() {
+    let mut gate = start(&file(&[(
+        "all",
+        "quota = '10 requests/month'; reset = true",
+    )]))
+    .await;
+    let mut redis = Redis::to(&gate).await;
+    for _ in 0..3 {
+        redis
+            .expect(&[("WEIR.TAKE send cost 7", "allowed 3 all")])
+            .await;
+        reload_completely(&gate).await;
+        redis.expect(&[("WEIR.RESET send", "1")]).await;
+        until("only the file of the new process is left", async || {
+            let names = fs::read_dir(gate.state_directory().join("alone"))
+                .unwrap()
+                .map(|entry| entry.unwrap().file_name());
+            names
+                .filter(|name| {
+                    name.to_string_lossy()
+                        .starts_with(weir_counting::COUNTERS_PREFIX)
+                })
+                .count()
+                == 1
+        })
+        .await;
+    }
+    redis
+        .expect(&[("WEIR.TAKE send cost 7", "allowed 3 all")])
+        .await;
+    reload_completely(&gate).await;
+    gate.signal(Signal::SIGKILL);
+    until("the gate has ended", async || gate.running().is_empty()).await;
+    gate = gate.start().await;
+    Redis::to(&gate)
+        .await
+        .expect(&[("WEIR.PEEK send", "allowed 3 all")])
+        .await;
 }

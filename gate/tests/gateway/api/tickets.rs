@@ -141,7 +141,10 @@ async fn tickets_keep_their_slots_their_refunds_and_their_usage_through_reloads(
     redis
         .expect(&[
             ("WEIR.TAKE send hold 1h", "over_limit 0 slots"),
-            (&format!("WEIR.SETTLE {settled} tokens 12"), "allowed -1"),
+            (
+                &format!("WEIR.SETTLE {settled} tokens 12 cost 2"),
+                "allowed -1",
+            ),
             (&format!("WEIR.CANCEL {cancelled}"), "allowed -1"),
             ("WEIR.PEEK send", "allowed 2 slots"),
             ("WEIR.PEEK send tokens 100", "over_limit 88 model"),
@@ -166,7 +169,7 @@ async fn tickets_keep_their_slots_their_refunds_and_their_usage_through_reloads(
             "estimated_tokens"
         ]
         .map(sum),
-        [1, 1, 3, 12, 0]
+        [1, 1, 2, 12, 0]
     );
 }
 
