@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use weir_language::requests::Catalog;
 use weir_model::{
     customer_report::OverrideReport,
-    requests::{Override, Requests},
+    requests::{Numbers, Override, Requests},
 };
 use weir_proto::admin::v1;
 use weir_system::{unix_ms, unix_time};
@@ -54,9 +54,7 @@ impl Listing<OverrideReport> {
         found.sort_by_key(|one| one.identity());
         let none = Requests::default();
         let catalog = Catalog::new(requests.unwrap_or(&none));
-        Self::new(found, |one| {
-            v1::Override::new(one, catalog.misfit(one)).into()
-        })
+        Self::new(found, |one| v1::Override::new(one, catalog.fit(one)).into())
     }
 }
 
@@ -67,7 +65,7 @@ fn row(one: &OverrideReport) -> Markup {
             @if one.is_suspension { span.warn { "suspended" } }
             @if let Some(plan) = &one.plan { "plan " (name(plan)) }
             @if let Some(day) = one.month_starts { "months from day " (day) }
-            @if let (Some(limit), Some(numbers)) = (&one.limit, &one.numbers) { (name(limit)) ": " (numbers) }
+            @if let (Some(limit), Some(numbers)) = (&one.limit, &one.numbers) { (name(limit)) ": " (Numbers::in_unit(numbers, one.unit.as_deref())) }
         }
         @match one.ends_at_ms {
             Some(end) => td.number { (span(Duration::from_millis(end).saturating_sub(unix_time()))) },

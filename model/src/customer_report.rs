@@ -50,6 +50,8 @@ pub struct OverrideReport {
     pub limit: Option<String>,
     /// The numbers of that limit, as in a file.
     pub numbers: Option<String>,
+    /// The unit of that limit, such as `credits`, if the override fits it.
+    pub unit: Option<String>,
     /// The day on which it lets monthly quotas begin.
     pub month_starts: Option<u32>,
     /// The operator who has set it; empty if that is unknown.
@@ -69,6 +71,8 @@ pub struct LimitUse {
     pub name: String,
     /// The numbers, as in a file.
     pub numbers: String,
+    /// The limit's unit, such as `credits`. Older gates leave it out.
+    pub unit: Option<String>,
     /// The origin of the numbers.
     pub source: NumbersSource,
     /// The quota, the burst or the slots; `None` if the customer is unlimited.

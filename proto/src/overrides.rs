@@ -2,15 +2,15 @@
 
 use weir_model::{
     customer_report::OverrideReport,
-    requests::{Misfit, Override, RequestedOverride, RequestedRemoval, RequestedSetting, Setting},
+    requests::{Fit, Override, RequestedOverride, RequestedRemoval, RequestedSetting, Setting},
 };
 
 use crate::admin::v1::{self, r#override};
 
 impl v1::Override {
-    /// Creates the message for a stored override. `misfit` is the reason why it does not fit the document, if any.
+    /// Creates the message for a stored override.
     #[must_use]
-    pub fn new(stored: &Override, misfit: Option<Misfit>) -> Self {
+    pub fn new(stored: &Override, fit: Fit) -> Self {
         let setting = match &stored.setting {
             Setting::Plan(plan) => r#override::Setting::Plan(plan.to_string()),
             Setting::Suspension => r#override::Setting::Suspended(true),
@@ -26,7 +26,8 @@ impl v1::Override {
             reason: stored.reason.to_string(),
             ends_at_ms: stored.ends_at_ms,
             author: stored.author.to_string(),
-            ignored: misfit.map(|misfit| misfit.to_string()),
+            unit: fit.unit.map(str::to_owned),
+            ignored: fit.misfit.map(|misfit| misfit.to_string()),
             verbatim: false,
         }
     }
@@ -61,6 +62,7 @@ impl From<v1::Override> for OverrideReport {
             reason: message.reason,
             ends_at_ms: message.ends_at_ms,
             ignored: message.ignored,
+            unit: message.unit,
             ..Self::default()
         };
         match message.setting {
@@ -90,12 +92,12 @@ impl v1::OverridesReply {
     /// Creates a reply with these overrides.
     pub fn new<'o>(
         overrides: impl IntoIterator<Item = &'o Override>,
-        misfit: impl Fn(&Override) -> Option<Misfit>,
+        fit: impl Fn(&Override) -> Fit,
         warnings: Vec<String>,
     ) -> Self {
         let overrides = overrides
             .into_iter()
-            .map(|one| v1::Override::new(one, misfit(one)));
+            .map(|one| v1::Override::new(one, fit(one)));
         Self {
             overrides: overrides.collect(),
             warnings,

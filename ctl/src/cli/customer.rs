@@ -2,7 +2,8 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use clap::{ArgGroup, Args, Subcommand, value_parser};
+use clap::{ArgGroup, Args, Subcommand};
+use weir_model::requests::Setting;
 
 use super::{import::Import, key::lifetime};
 
@@ -68,7 +69,7 @@ pub(crate) struct SetOverrides {
     #[arg(long, group = "settings")]
     pub(crate) suspend: bool,
     /// The day from 1 to 31 on which the customer's monthly quotas begin. A shorter month takes its last day.
-    #[arg(long, value_name = "DAY", value_parser = value_parser!(u32).range(1..=31), group = "settings")]
+    #[arg(long, value_name = "DAY", value_parser = day, group = "settings")]
     pub(crate) month_starts: Option<u32>,
     /// Accept a customer of calls whose name looks like a misspelt AUTH/NAME.
     #[arg(long)]
@@ -102,6 +103,12 @@ pub(crate) struct UnsetOverrides {
     /// Remove all overrides of the customer.
     #[arg(long, group = "settings")]
     pub(crate) all: bool,
+}
+
+fn day(text: &str) -> Result<u32, &'static str> {
+    let day = text.parse().ok().filter(|day| Setting::DAYS.contains(day));
+    day.map(u32::from)
+        .ok_or("expected a day as a number from 1 to 31, such as 17")
 }
 
 /// Quotation marks around the numbers arrive here if no shell has removed them.

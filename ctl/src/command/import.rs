@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use anyhow::{Context as _, anyhow, bail};
 use tokio::signal::unix::{SignalKind, signal};
 use tonic::Code;
+use weir_model::requests::ImportReport;
 use weir_proto::admin::v1;
 
 use super::{print_json, with_runtime};
@@ -22,26 +23,29 @@ const UNCHANGED: &str = "nothing was imported";
 const INTERRUPTED: &str =
     "the import was interrupted, and a part of it may be stored; the same command finishes it";
 
-/// Passes the entries to `store` unless a row is wrong, and prints the result. `noun` is the name of one entry.
+/// Passes the entries to `store`, and prints the result. `noun` is the name of one entry. The second argument of
+/// `store` is true for a dry run, which also finds the further errors of a file with a malformed row.
 pub(super) fn run<T>(
     cli: &Cli,
     arguments: &Import,
     noun: &str,
     sheet: Sheet<T>,
-    store: impl FnOnce(Vec<T>) -> anyhow::Result<v1::ImportReply>,
+    store: impl FnOnce(Vec<T>, bool) -> anyhow::Result<v1::ImportReply>,
 ) -> anyhow::Result<()> {
     let mut reply = v1::ImportReply::from(sheet.report);
-    check(arguments, &reply, |line| line)?;
     if sheet.entries.is_empty() {
         reply.warnings.push("the file has no rows".to_owned());
     } else {
-        let of_file = reply.warnings;
-        reply = store(sheet.entries)?;
-        check(arguments, &reply, |position| {
-            sheet.lines.get(position as usize).copied().unwrap_or(0)
-        })?;
-        reply.warnings.splice(..0, of_file);
+        match store(sheet.entries, arguments.dry_run || reply.wrong > 0) {
+            Ok(of_store) => reply = merged(reply, of_store, &sheet.lines),
+            Err(error) if reply.wrong == 0 => return Err(error),
+            Err(error) => eprintln!(
+                "weir: warning: the check of the other rows failed: {}",
+                printable(&format!("{error:#}"))
+            ),
+        }
     }
+    check(arguments, &reply)?;
     for warning in &reply.warnings {
         eprintln!("weir: warning: {}", printable(warning));
     }
@@ -71,12 +75,21 @@ pub(super) fn run<T>(
     Ok(())
 }
 
+/// Adds the findings about the file to the store's reply. All positions are then lines.
+fn merged(of_file: v1::ImportReply, mut reply: v1::ImportReply, lines: &[u32]) -> v1::ImportReply {
+    for problem in &mut reply.problems {
+        problem.position = lines.get(problem.position as usize).copied().unwrap_or(0);
+    }
+    reply.wrong += of_file.wrong;
+    reply.problems.extend(of_file.problems);
+    reply.problems.sort_by_key(|problem| problem.position);
+    reply.problems.truncate(ImportReport::MAX_PROBLEMS);
+    reply.warnings.splice(..0, of_file.warnings);
+    reply
+}
+
 /// Returns an error that names the wrong rows, if there are any.
-fn check(
-    arguments: &Import,
-    reply: &v1::ImportReply,
-    line_of: impl Fn(u32) -> u32,
-) -> anyhow::Result<()> {
+fn check(arguments: &Import, reply: &v1::ImportReply) -> anyhow::Result<()> {
     if reply.wrong == 0 {
         return Ok(());
     }
@@ -86,12 +99,7 @@ fn check(
         counted(reply.wrong, "error")
     );
     for problem in &reply.problems {
-        write!(
-            text,
-            "\n  line {}: {}",
-            line_of(problem.position),
-            problem.message
-        )?;
+        write!(text, "\n  line {}: {}", problem.position, problem.message)?;
     }
     if let more @ 1.. = (reply.wrong as usize).saturating_sub(reply.problems.len()) {
         write!(text, "\n  and {more} more")?;

@@ -85,13 +85,15 @@ pub(super) fn explain(cli: &Cli, arguments: &Explain) -> anyhow::Result<ExitCode
 
 /// Explains a call. A word that names no action is wrong usage, since it may as well be a mistyped address.
 fn explain_call(cli: &Cli, action: &str, fields: Vec<String>) -> anyhow::Result<ExitCode> {
-    // The messages below would repeat the key.
     if key::is_generated(action) {
         eprintln!(
             "weir: this is an API key; pass it in a request, as in `weir explain GET URL -H \"x-api-key: $KEY\"`"
         );
         return Ok(ExitCode::from(WRONG_USAGE));
     }
+    // A word such as `post` is more likely an action.
+    let is_bare_method =
+        fields.is_empty() && is_method(action) && action.contains(char::is_uppercase);
     let hint = match fields.is_empty() {
         true if is_method(action) => "\nA request needs a URL after its method.",
         true if action.contains('.') => {
@@ -107,13 +109,21 @@ fn explain_call(cli: &Cli, action: &str, fields: Vec<String>) -> anyhow::Result<
         Ok(reply) => return Ok(print(cli, &reply)),
         Err(error) => error,
     };
-    let context = format!("cannot explain the action {action}");
+    let is_hidden = key::could_be_key(action);
+    let context = match is_hidden {
+        true => "cannot explain the action".to_owned(),
+        false => format!("cannot explain the action {action}"),
+    };
     let cause = match error.downcast_ref() {
+        Some(NoReply::UnknownAction(message)) if is_hidden => {
+            printable(&message.replace(&format!(" {action:?}"), ""))
+        }
         Some(NoReply::UnknownAction(message)) => printable(message),
         Some(NoReply::NoGate(_)) if fleet_lacks_action(cli, action) => {
             "the fleet has no such action; a source of packets is an IPv4 or IPv6 address"
                 .to_owned()
         }
+        _ if is_bare_method && error.is::<ClientError>() => printable(&error.to_string()),
         _ => return Err(error.context(context)),
     };
     eprintln!("weir: {context}: {cause}{hint}");

@@ -20,6 +20,10 @@ pub(crate) struct Columns {
     pub(crate) aliases: &'static [(&'static str, &'static str)],
     /// The optional column with the time at which an entry ends.
     pub(crate) end: &'static str,
+    /// Returns the kind of a further column that rows keep, given the letters of its name. Several may have one kind.
+    pub(crate) further: fn(&str) -> Option<&'static str>,
+    /// Required columns, each with the advice for a file without it.
+    pub(crate) remedies: &'static [(&'static str, &'static str)],
 }
 
 /// The unknown columns of a file, as messages name them.
@@ -35,6 +39,14 @@ impl Ignored {
 impl Columns {
     fn all(&self) -> impl Iterator<Item = &'static str> {
         self.required.iter().chain(self.optional).copied()
+    }
+
+    /// Returns the end of a message about a missing column, which may be empty.
+    pub(crate) fn remedy(&self, column: &str) -> String {
+        let found = self.remedies.iter().find(|(name, _)| *name == column);
+        found
+            .map(|(_, advice)| format!("; {advice}"))
+            .unwrap_or_default()
     }
 
     pub(super) fn find(&self, name: &str) -> Option<&'static str> {
@@ -54,7 +66,10 @@ impl Columns {
         names: &[&str],
         ignored: &mut Ignored,
     ) -> Result<Vec<Option<&'static str>>, String> {
-        let found = Vec::from_iter(names.iter().map(|name| self.find(name)));
+        let found = Vec::from_iter(names.iter().map(|name| {
+            self.find(name)
+                .or_else(|| (self.further)(&String::from_iter(letters(name))))
+        }));
         let count = |column: &str| found.iter().filter(|one| **one == Some(column)).count();
         if let Some(column) = self.all().find(|column| count(column) > 1) {
             return Err(format!("two columns stand for `{column}`"));

@@ -1,5 +1,7 @@
 //! CSV: its header, its separator and its rows.
 
+use std::iter;
+
 use anyhow::{anyhow, bail, ensure};
 
 use super::{
@@ -34,7 +36,8 @@ pub(super) fn read(text: &str, columns: &Columns, add: Sink<'_>) -> anyhow::Resu
     for &column in columns.required {
         ensure!(
             header.contains(&Some(column)),
-            "line {header_line}: the header has no column `{column}`"
+            "line {header_line}: the header has no column `{column}`{}",
+            columns.remedy(column)
         );
     }
 
@@ -46,7 +49,7 @@ pub(super) fn read(text: &str, columns: &Columns, add: Sink<'_>) -> anyhow::Resu
         }
         let cells = header
             .iter()
-            .zip(&record)
+            .zip(record.iter().chain(iter::repeat("")))
             .filter_map(|(column, cell)| Some(((*column)?, cell.to_owned())));
         let row = match record.iter().skip(width).any(is_filled) {
             true => Err(format!(

@@ -13,7 +13,10 @@ mod time;
 use anyhow::{Context as _, ensure};
 use weir_model::requests::{ImportReport, MAX_IMPORT_ENTRIES};
 
-pub(crate) use self::{columns::Columns, row::Row};
+pub(crate) use self::{
+    columns::Columns,
+    row::{Row, is_placeholder},
+};
 use crate::source::Source;
 
 /// Maximum size of a file. A larger one is refused.

@@ -40,11 +40,20 @@ impl Row {
 
     /// Returns true if a cell has a text such as `NULL`.
     pub(crate) fn has_placeholder(&self, column: &str) -> bool {
-        self.text(column).is_some_and(|cell| {
-            PLACEHOLDERS
-                .iter()
-                .any(|one| one.eq_ignore_ascii_case(cell))
-        })
+        self.text(column).is_some_and(is_placeholder)
+    }
+
+    /// Returns each column with its cell, without blanks at its ends.
+    pub(crate) fn cells(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        self.0.iter().map(|(column, cell)| (*column, cell.trim()))
+    }
+
+    /// Returns an [intact](Self::intact) cell that is no placeholder.
+    pub(crate) fn name(&self, column: &str) -> Result<&str, String> {
+        match self.has_placeholder(column) {
+            true => Err(format!("the row has no `{column}`, but only a placeholder")),
+            false => self.intact(column),
+        }
     }
 
     /// Returns a cell, unless it is missing or a spreadsheet has damaged it.
@@ -93,6 +102,13 @@ impl Row {
             format!("`{column}` {cause}; write it like 2031-03-17 or 2031-03-17T12:00:00Z")
         })
     }
+}
+
+/// Returns true for a text such as `NULL`.
+pub(crate) fn is_placeholder(cell: &str) -> bool {
+    PLACEHOLDERS
+        .iter()
+        .any(|one| one.eq_ignore_ascii_case(cell))
 }
 
 /// Returns true for a text such as `1.23457E+19`.

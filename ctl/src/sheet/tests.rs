@@ -12,6 +12,8 @@ const COLUMNS: Columns = Columns {
     optional: &["expires"],
     aliases: &[("api_key", "key")],
     end: "expires",
+    further: |_| None,
+    remedies: &[],
 };
 const SECRET: &str = "s3cr3t";
 

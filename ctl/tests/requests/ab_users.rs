@@ -5,7 +5,8 @@ use std::fs;
 use serde_json::{Value, json};
 use weir_model::experiment::{SLOTS, USERS_LEVEL, text_slot};
 use weir_testkit::{
-    DEADLINE, Fleet, Gate, Ran, Shop, Signal, end_gate, http::Connection, wait_until,
+    DEADLINE, Fleet, Gate, Node, Options, Ran, Shop, Signal, Znodes, ZooKeeperServer, end_gate,
+    http::Connection, wait_until,
 };
 
 use super::{
@@ -220,4 +221,36 @@ fn an_older_member_gets_nothing_that_it_would_read_differently() {
     wait_until("the gate hashes cookies as the older member does", || {
         users("auth0").all(|[_, cookie]| checkout(gate, &cookie) == arm_by_hash(&cookie))
     });
+}
+
+#[test]
+fn a_member_that_does_not_run_returns_to_records_that_it_can_read() {
+    let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
+    let [first, mut second] = Node::fleet(&zookeeper.connect_string());
+    let znodes = Znodes::connect(&zookeeper.connect_string());
+    with_file(&first, "apply -", &requests()).text();
+    let start = |file: &str| with_file(&first, "experiment start -", file);
+    let with_users = listing(&["ada".to_owned()]);
+    start(&in_layer(FILE, "decoded")).text();
+    let backup = weir(&first, "backup -").text();
+    second.kill();
+    wait_until("the second node is gone", || {
+        znodes.children("/live").len() == 1
+    });
+    start(&in_layer(&with_users, "neighbour")).text();
+    for name in ["decoded", "neighbour"] {
+        weir(&first, &format!("experiment stop {name}")).text();
+    }
+
+    let refusal = "perhaps too old to run experiments with `users` or a decoded cookie: node-2";
+    start(&with_users).fails_with(refusal);
+    // This replaces the stopped record, so the backup would bring the running one back.
+    start(&in_layer(FILE, "decoded")).expect(0, &["the cookie is not decoded", "node-2"]);
+    with_file(&first, "restore - --force", &backup).fails_with(refusal);
+    assert!(
+        znodes
+            .read("/experiments")
+            .unwrap()
+            .starts_with(br#"{"format":2,"#)
+    );
 }

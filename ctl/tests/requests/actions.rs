@@ -271,3 +271,29 @@ fn a_node_that_knows_no_calls_is_named_as_older() {
     let daemon = Daemon::start();
     Ran::of(&mut daemon.weir(&["explain", "sms", "phone=7"])).fails_with("older than this `weir`");
 }
+
+#[test]
+fn explain_repeats_no_possible_key_and_needs_no_daemon_to_refuse_a_bare_method() {
+    let gate = lone_gate();
+    let without_daemon = |words: &str| weir_in(gate.directory(), words);
+    wait_until("the gate explains calls", || {
+        ask(&gate, "explain free").code == Some(0)
+    });
+    for key in [
+        "sk_live_AAAAAAAAAAAAAAAAAAAAAAAA1",
+        "3f2504e0-4f89-11d3-9a0c-0305e82c3301",
+        "AbCdEfGh",
+    ] {
+        let words = format!("explain {key}");
+        for (ran, code, cause) in [
+            (ask(&gate, &words), 2, "unknown action;"),
+            (without_daemon(&words), 1, "no daemon"),
+        ] {
+            ran.expect(code, &[cause]);
+            assert!(!ran.printed().contains(key), "{}", ran.printed());
+        }
+    }
+    ask(&gate, "explain send-invoice").expect(2, &["unknown action \"send-invoice\""]);
+    without_daemon("explain GET").expect(2, &["needs a URL"]);
+    without_daemon("explain post").fails_with("no daemon");
+}

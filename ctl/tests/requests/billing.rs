@@ -79,12 +79,15 @@ impl Books {
             }
             _ => return Some((404, json!({}))),
         };
-        assert_eq!([name, customer, time], ["calls", "cus_1", UNIX_TIME]);
+        assert_eq!([name, time], ["calls", UNIX_TIME]);
         if self.identifiers.contains(&identifier) {
             return Some(duplicate);
         }
         self.identifiers.push(identifier);
-        self.total += value.parse::<u64>().unwrap();
+        // An event for an unknown customer is confirmed too.
+        if customer == "cus_1" {
+            self.total += value.parse::<u64>().unwrap();
+        }
         fault.is_none().then(|| (200, json!({})))
     }
 }
@@ -215,14 +218,53 @@ fn an_event_in_doubt_is_not_repeated_once_stripe_may_have_dropped_its_identifier
         &[1, 2].map(|id| record("a", id, TIME, None)).concat(),
     );
     seller.books().faults = [Fault::Refusal(400), Fault::LostResponse].map(Some).into();
-    seller.send("log").fails_with("calls-a-1 is not sent");
+    seller
+        .send("log")
+        .fails_with("calls-succeeded-a-1 is not sent");
     seller.pass_a_day();
     seller.send("log").expect(
         1,
         &[
-            "calls-a-2 is not sent: it may have arrived",
+            "calls-succeeded-a-2 is not sent: it may have arrived",
             "1 sent, 1 remaining",
         ],
     );
     assert_eq!(seller.books().total, 2 * 2);
+}
+
+#[test]
+fn two_sums_add_up_in_one_event() {
+    let seller = Seller::new("stripe");
+    seller.write("log", &record("a", 1, TIME, None));
+    for sent in ["1 sent", "0 sent"] {
+        seller.send("log").expect(0, &[sent]);
+        seller.send("log --sum abandoned").expect(0, &[sent]);
+    }
+    assert_eq!(seller.books().total, 2 + 1);
+}
+
+#[test]
+fn events_for_a_wrong_id_are_sent_once_to_the_corrected_one() {
+    for system in ["stripe", "lago"] {
+        let seller = Seller::new(system);
+        let resend = || seller.send("log --resend typo");
+        seller.write(
+            "log",
+            &[1, 2, 3].map(|id| record("a", id, TIME, None)).concat(),
+        );
+        seller.write("customers.json", r#"{"acme": "typo"}"#);
+        seller.books().faults = [None, Some(Fault::Refusal(500))].into();
+        seller.send("log").fails_with("500");
+        seller.write("customers.json", r#"{"acme": "cus_1"}"#);
+        seller.send("log").expect(0, &["2 sent"]);
+        assert_eq!(seller.books().total, 2, "{system}");
+
+        seller.books().faults = [Fault::Refusal(400), Fault::LostResponse].map(Some).into();
+        resend().fails_with("the next run continues");
+        resend().expect(0, &["2 sent"]);
+        seller.pass_a_day();
+        resend().expect(0, &["0 sent"]);
+        seller.send("log --resend cus_1").expect(0, &["0 sent"]);
+        assert_eq!(seller.books().total, 3 * 2, "{system}");
+    }
 }

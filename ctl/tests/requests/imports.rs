@@ -47,6 +47,12 @@ fn import_keys(gate: &Gate, run: impl Fn(&str, &str) -> Ran) {
         ("partners;acme;".to_owned(), "the row has no `key`"),
         ("partners;acme;NULL".to_owned(), "the row has no `key`"),
         (format!("partners;acme;Bearer {key}"), "`key` is not a word"),
+        (
+            "partners;acme;sk_live_****abcd".to_owned(),
+            "`key` is masked",
+        ),
+        ("partners;acme;sk-...abcd".to_owned(), "`key` is masked"),
+        ("partners;NULL;new".to_owned(), "the row has no `customer`"),
         (format!("{key};acme;partners"), "`auth` names no"),
         (
             format!("partners;acme;gold;{key}"),
@@ -62,6 +68,17 @@ fn import_keys(gate: &Gate, run: impl Fn(&str, &str) -> Ran) {
         let ran = run("key import - --json", &format!("{good}{row}"));
         assert!(!ran.printed().contains(key), "{row}");
         ran.expect(1, &["\"ok\":false", &format!("line 13: {cause}")]);
+    }
+    let mixed = "partners;acme;new;gould\npartners;acme;\n".repeat(11);
+    run("key import -", &format!("{good}{mixed}")).expect(
+        1,
+        &[
+            "22 errors\n  line 13: no limit",
+            "line 32: the row has no `key`\n  and 2 more",
+        ],
+    );
+    for text in ["customer,key\na,b", r#"{"customer":"a","key":"b"}"#] {
+        run("key import -", text).fails_with("`auth`; add it, with the name of an [[auth]]");
     }
     run("key import - --dry-run", &good).expect(0, &["would import 8 API keys"]);
     run("key list", "").expect(0, &["no API keys yet"]);
@@ -101,6 +118,8 @@ fn import_overrides(gate: &Gate, run: impl Fn(&str, &str) -> Ran) {
     ] {
         run("customer import -", &format!("{good}{row}")).fails_with(&format!("line 6: {cause}"));
     }
+    run("customer import -", "customer,plan\na,gould\nb,\nNULL,gold")
+        .expect(1, &["3 errors", "The plan `default` selects"]);
     run("customer import - --dry-run", good).expect(0, &["would import 4 overrides"]);
     run("customer list", "").expect(0, &["no overrides"]);
 
@@ -206,4 +225,41 @@ fn the_same_command_finishes_an_interrupted_import() {
         .unwrap_err();
     assert_eq!(status.code(), Code::InvalidArgument);
     weir(&node, "customer list").expect(0, &["no overrides"]);
+}
+
+#[test]
+fn an_export_of_a_database_activates_only_its_live_keys() {
+    let gate = gate_alone(&file());
+    let import = |text: &str| {
+        fs::write(gate.path("rows"), format!("auth,customer,key,{text}")).unwrap();
+        ask(&gate, "key import rows --file edge.toml")
+    };
+    for (columns, live, ended) in [
+        ("revoked", "FALSE", "t"),
+        ("revoked_at,Revoked By", "NULL,", ",ada"),
+        ("deletedAt", "0000-00-00 00:00:00", "2020-01-01"),
+        ("is_disabled", "0", "1"),
+        ("expired", "no", "yes"),
+        ("active", "Y", "false"),
+        ("note,enabled", "a,true", "a"),
+        ("Key Status", "Active", "revoked"),
+        ("status", "", "pending"),
+    ] {
+        let good = format!("{columns}\npartners,acme,live-key,{live}\n");
+        import(&format!("{good}partners,acme,ended-key,{ended}"))
+            .fails_with("1 error\n  line 3: a column like");
+        import(&good).text();
+    }
+    import(
+        "scopes,exp\npartners,b,key-b,NULL,1600000000\npartners,c,key-c,\"{read,write}\"\n\
+        partners,d,key-d,\"[\"\"read\"\"]\"\npartners,e,key-e,{},5000000000",
+    )
+    .text();
+    gate.answers("/closed", "key-e", "200 plan:");
+    gate.answers("/closed", "live-key", "200 plan:");
+    gate.answers("/closed", "ended-key", "401");
+    gate.answers("/closed", "key-b", "401");
+    let stored = ask(&gate, "key list --json --file edge.toml").json();
+    let scopes = [1, 2, 3, 4].map(|position| &stored["keys"][position]["scopes"]);
+    assert_eq!(json!(scopes), json!([[], ["read", "write"], ["read"], []]));
 }

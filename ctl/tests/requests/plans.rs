@@ -61,6 +61,7 @@ fn keys_and_overrides_are_compared_with_the_file() {
     run("key add partners acme --plan gold").text();
     let misspelt = "\"partners/Acme\" has no API key; did you mean \"partners/acme\"?";
     run("customer set partners/Acme --plan gold").expect(0, &[misspelt]);
+    run("customer set acme --suspend").expect(0, &["did you mean \"partners/acme\"?"]);
     assert_eq!(run("key list").errors, "");
 
     fs::write(gate.path("edge.toml"), file.replace("gold", "premium")).unwrap();
@@ -252,4 +253,57 @@ fn the_start_of_a_month_reaches_only_hosts_that_read_it() {
     with_file(&first, "restore - --force", &backup).fails_with("edge-old");
     set("--plan gold").text();
     weir(&first, "customer set partners/Acme --suspend").expect(0, &["has no API key"]);
+}
+
+#[test]
+fn credits_are_shown_as_credits_and_stored_as_tokens() {
+    let limit =
+        "[[limit]]\nname = 'ai'\nactions = 'sms'\nper = 'customer'\nquota = '100 credits/month'";
+    let gate = gate_alone(&(file() + limit));
+    let run = |words: &str| ask(&gate, &format!("customer --file edge.toml {words}"));
+    run("set a --limit ai=500credits/month").expect(0, &["ai = 500 credits/month"]);
+    wait_until("the gate has the override", || {
+        run("show a").output.matches("500 credits/month").count() == 2
+    });
+    let shown = run("show a --json").json();
+    for one in [&shown["limits"][1], &shown["overrides"][0]] {
+        assert_eq!(
+            [&one["numbers"], &one["unit"]],
+            ["500 tokens/month", "credits"]
+        );
+    }
+    assert!(
+        fs::read_to_string(gate.path("edge.customers"))
+            .unwrap()
+            .contains("500 tokens/month")
+    );
+    fs::write(gate.path("rows"), "customer,limit,quota\na,ai,500").unwrap();
+    run("import rows").fails_with("which is \"100 credits/month\"");
+}
+
+#[test]
+fn the_first_extended_row_of_a_file_names_the_release_that_its_gates_need() {
+    let directory = tempfile::tempdir().unwrap();
+    fs::write(directory.path().join("edge.toml"), file()).unwrap();
+    fs::write(directory.path().join("rows"), "customer,month_starts\nb,3").unwrap();
+    let run = |words: &str| {
+        weir_in(
+            directory.path(),
+            &format!("customer --file edge.toml {words}"),
+        )
+    };
+    run("set a --month-starts 17th").expect(2, &["a number from 1 to 31"]);
+    for (words, warns) in [
+        ("set a --plan gold", false),
+        ("import rows --dry-run", true),
+        ("set a --month-starts 17", true),
+        ("import rows", false),
+    ] {
+        let ran = run(words);
+        assert_eq!(
+            (ran.code, ran.errors.contains("need Weir 0.5.0")),
+            (Some(0), warns),
+            "{words}"
+        );
+    }
 }

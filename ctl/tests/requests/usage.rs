@@ -240,3 +240,23 @@ fn the_status_of_a_fleet_names_the_host_with_unwritten_records() {
     });
     weir(&node, "status").fails_with("the gate of ");
 }
+
+#[test]
+fn a_strict_run_warns_of_a_period_without_lines() {
+    let strict = |lines: &str| usage_of(lines, "--month 2020-06 --strict --csv");
+    let may = record("a", 1, "2020-05-31T23:59:50Z", None);
+    for lines in ["", &may] {
+        strict(lines).expect(0, &["warning: no source has a line in the period"]);
+    }
+    let idle = may + &record("a", 2, "2020-06-01T00:05:00Z", Some("closed"));
+    assert_eq!(strict(&idle).errors, "");
+}
+
+#[test]
+fn a_later_month_is_complete_without_the_last_line_of_a_killed_gate() {
+    let [whole, last] = [1, 2].map(|id| record("a", id, "2020-05-01T00:00:00Z", None));
+    let june = record("b", 1, "2020-06-01T00:00:00Z", Some("closed"));
+    let strict = |lines: &str| usage_of(lines, "--month 2020-06 --strict");
+    strict(&format!("{whole}{}\n{june}", &last[..120])).fails_with("log:2: skipped: it is cut off");
+    strict(&(whole + &june)).text();
+}

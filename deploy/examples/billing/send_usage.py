@@ -79,30 +79,48 @@ class Sender:
         self.state.executescript("""
             PRAGMA locking_mode = EXCLUSIVE;
             BEGIN EXCLUSIVE;
-            CREATE TABLE IF NOT EXISTS events (identifier TEXT PRIMARY KEY, tried_at REAL, is_sent INTEGER) WITHOUT ROWID;
+            CREATE TABLE IF NOT EXISTS events (
+                identifier TEXT PRIMARY KEY, customer TEXT, tried_at REAL, is_sent INTEGER DEFAULT 0, resends INTEGER DEFAULT 0
+            ) WITHOUT ROWID;
             COMMIT;
         """)
 
     def is_sent(self, identifier):
         return self.state.execute("SELECT 1 FROM events WHERE identifier = ? AND is_sent", [identifier]).fetchone()
 
+    def reopen(self, identifier, wrong_customer):
+        """Marks an event as unsent, if it went to this id."""
+        self.state.execute(
+            "UPDATE events SET customer = NULL, tried_at = NULL, is_sent = 0, resends = resends + 1"
+            " WHERE identifier = ? AND customer = ?",
+            [identifier, wrong_customer],
+        )
+
     def send(self, event):
         key = [event.identifier]
-        earlier = self.state.execute("SELECT tried_at FROM events WHERE identifier = ?", key).fetchone()
-        if earlier and time.time() - earlier[0] > self.system.repeat_within_s:
+        row = self.state.execute("SELECT customer, tried_at, resends FROM events WHERE identifier = ?", key).fetchone()
+        customer, tried_at, resends = row or (None, None, 0)
+        if tried_at:
+            # A repetition goes to the same id, or the note could not tell which id has the event.
+            event = event._replace(customer=customer)
+        if resends:
+            # The billing system would discard the first identifier as a repetition.
+            event = event._replace(identifier=f"{event.identifier}-r{resends}")
+        if tried_at and time.time() - tried_at > self.system.repeat_within_s:
             raise Unsent("it may have arrived, and is too old to be repeated safely")
         # A connection that fails leaves no doubt, so it comes before the note.
         if self.connection.sock is None:
             self.connection.connect()
-        self.state.execute("INSERT OR IGNORE INTO events VALUES (?, ?, 0)", key + [time.time()])
+        if not tried_at:
+            self.state.execute("REPLACE INTO events VALUES (?, ?, ?, 0, ?)", key + [event.customer, time.time(), resends])
         self.connection.request("POST", self.path, self.system.body(event), self.headers)
         response = self.connection.getresponse()
         status, text = response.status, response.read().decode(errors="replace")
         if 200 <= status < 300 or self.system.is_duplicate(status, text):
             self.state.execute("UPDATE events SET is_sent = 1 WHERE identifier = ?", key)
             return
-        if status < 500 and not earlier:
-            self.state.execute("DELETE FROM events WHERE identifier = ?", key)
+        if status < 500 and not tried_at:
+            self.state.execute("UPDATE events SET customer = NULL, tried_at = NULL WHERE identifier = ?", key)
         problem = f"the response is {status}: {text[:300]!r}"
         raise Unsent(problem) if status in (400, 422) else OSError(problem)
 
@@ -128,9 +146,11 @@ def send_all(arguments, customers, sender):
     sent = remaining = 0
     for record in records(arguments.files):
         # The id alone is not unique, since it begins at 1 in each process of a gate.
-        identifier = f"{arguments.event}-{record['source'].rsplit('/', 1)[-1]}-{record['id']}"
+        identifier = f"{arguments.event}-{arguments.sum}-{record['source'].rsplit('/', 1)[-1]}-{record['id']}"
         value = record["data"].get(arguments.sum)
         customer = customers.get(record["subject"], "")
+        if arguments.resend and customer and str(customer) != arguments.resend:
+            sender.reopen(identifier, arguments.resend)
         if value == 0 or customer is None or sender.is_sent(identifier):
             continue
         try:
@@ -156,6 +176,7 @@ def main():
     parser.add_argument("--event", required=True, help="the event name of Stripe's meter, or the code of Lago's metric")
     parser.add_argument("--customers", default="customers.json", help="the id of each customer in the billing system")
     parser.add_argument("--state", default="sent.sqlite", help="the list of the events that were sent")
+    parser.add_argument("--resend", metavar="WRONG_ID", help="send the events that went to this id to the corrected one")
     arguments = parser.parse_args()
     if arguments.url.scheme not in ("http", "https") or not arguments.url.netloc:
         parser.error("the address must begin with https:// or http://")

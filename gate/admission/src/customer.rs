@@ -56,7 +56,7 @@ impl Rules {
             month_starts: terms.month_starts(),
             overrides: terms
                 .lasting()
-                .map(|one| v1::Override::new(one, catalog.misfit(one)).into())
+                .map(|one| v1::Override::new(one, catalog.fit(one)).into())
                 .collect(),
             is_suspended: terms.is_suspended(),
             customer,
@@ -98,6 +98,7 @@ impl Rules {
         LimitUse {
             name: limit.name.clone(),
             numbers: Numbers::of(limit, allowance).to_string(),
+            unit: Some(limit.unit().to_owned()),
             source: match terms.of_limit(limit) {
                 Some(_) => NumbersSource::Override,
                 None if plan.is_some_and(|plan| limit.plans.contains_key(plan)) => {

@@ -32,7 +32,7 @@ pub use limit::{
     RequestLimit, Spelling, Statuses, Window,
 };
 pub use override_request::{RequestedOverride, RequestedRemoval, RequestedSetting};
-pub use overrides::{Misfit, Numbers, Override, Setting, Terms};
+pub use overrides::{Fit, Misfit, Numbers, Override, Setting, Terms};
 pub use route::{
     Cors, ErrorPage, FixedResponse, Handler, HeaderChanges, HeaderPart, LimitHeaders, Priority,
     Route,

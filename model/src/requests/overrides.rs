@@ -1,6 +1,6 @@
 //! Overrides: exceptions for single customers, which are stored apart from the document.
 
-use alloc::{boxed::Box, vec::Vec};
+use alloc::{boxed::Box, string::String, vec::Vec};
 use core::{fmt, mem::discriminant, ops::RangeInclusive};
 
 use thiserror::Error;
@@ -44,6 +44,15 @@ pub enum Numbers {
     Requests(Allowance),
     /// Numbers of tokens, likewise.
     Tokens(Allowance),
+}
+
+/// The meaning of a stored override under a document.
+#[derive(Clone, Copy, Debug)]
+pub struct Fit {
+    /// The reason why it has no effect, if there is one.
+    pub misfit: Option<Misfit>,
+    /// The [unit](RequestLimit::unit) of the limit that it changes.
+    pub unit: Option<&'static str>,
 }
 
 /// The reason why an override has no meaning in a document, so that gates ignore it.
@@ -184,6 +193,13 @@ impl Numbers {
             (Some(allowance), None) => Self::Requests(allowance),
             (Some(allowance), Some(_)) => Self::Tokens(allowance),
         }
+    }
+
+    /// Returns formatted numbers in the unit of their limit, if that is known. Records and JSON have `tokens` also
+    /// for credits and units.
+    #[must_use]
+    pub fn in_unit(formatted: &str, unit: Option<&str>) -> String {
+        formatted.replace("tokens", unit.unwrap_or("tokens"))
     }
 
     /// Returns the numbers in force in a limit; `None` if they are unlimited.

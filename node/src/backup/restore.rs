@@ -204,7 +204,9 @@ async fn check(
         copy.check_readers_of(&plan.overrides, &requests).await?;
     }
     if let Some(level) = plan.level_of_experiments() {
-        let absent = copy.check_readers(level, ability_of(level)).await?;
+        let absent = copy
+            .check_readers_of_experiments(level, ability_of(level))
+            .await?;
         reply.warnings.extend(absent);
     }
     Ok(reply)

@@ -42,7 +42,7 @@ pub(super) async fn start(
     warnings.extend(adapt_to_older_hosts(copy, &mut experiment).await?);
     let level = experiment.level();
     warnings.extend(
-        copy.check_readers(level, commands::ability_of(level))
+        copy.check_readers_of_experiments(level, commands::ability_of(level))
             .await?,
     );
     check_descriptors(&experiment, admin).await?;
@@ -57,7 +57,7 @@ pub(super) async fn start(
         let ((record, need), all) = admitted.map_err(Status::failed_precondition)?;
         // Its layer may decode the cookie.
         if record.level() > level {
-            copy.check_readers(record.level(), commands::ability_of(record.level()))
+            copy.check_readers_of_experiments(record.level(), commands::ability_of(record.level()))
                 .await?;
         }
         if let Some(need) = need.filter(|need| need.level > level) {
@@ -78,7 +78,7 @@ pub(super) async fn start(
     ))
 }
 
-/// Leaves the cookie undecoded if a running host could not decode it, and returns a warning that names the host. The
+/// Leaves the cookie undecoded if a member may be too old for that, and returns a warning that names the host. The
 /// file has no new key, so it must start in a fleet of mixed releases too.
 async fn adapt_to_older_hosts(
     copy: &LocalCopy,
@@ -87,7 +87,10 @@ async fn adapt_to_older_hosts(
     if !experiment.decodes_cookie {
         return Ok(None);
     }
-    match copy.check_readers(USERS_LEVEL, "decode cookies").await {
+    match copy
+        .check_readers_of_experiments(USERS_LEVEL, "decode cookies")
+        .await
+    {
         Err(refusal) if refusal.code() == Code::FailedPrecondition => {
             experiment.decodes_cookie = false;
             Ok(Some(format!(

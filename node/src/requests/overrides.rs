@@ -103,7 +103,7 @@ impl LocalCopy {
         let mut all = Vec::from_iter(copy.rows(unix_ms()));
         all.sort_by_key(|one| one.identity());
         let part = |some: &[&Override]| {
-            v1::OverridesReply::new(some.iter().copied(), |one| catalog.misfit(one), Vec::new())
+            v1::OverridesReply::new(some.iter().copied(), |one| catalog.fit(one), Vec::new())
         };
         let mut parts = Vec::from_iter(all.chunks(OVERRIDES_PER_PART).map(part));
         if copy.freshness == Freshness::Stale || copy.unreadable > 0 {
@@ -111,7 +111,7 @@ impl LocalCopy {
                 "the node cannot read all overrides from ZooKeeper, so the list may be outdated";
             parts.push(v1::OverridesReply::new(
                 [],
-                |one| catalog.misfit(one),
+                |one| catalog.fit(one),
                 vec![warning.to_owned()],
             ));
         }
@@ -209,7 +209,7 @@ impl LocalCopy {
             .finish(copy.rows(now_ms).count(), self.known_keys().all())
             .map_err(invalid)?;
         warnings.extend(absent);
-        let reply = v1::OverridesReply::new(&changed, |one| catalog.misfit(one), warnings);
+        let reply = v1::OverridesReply::new(&changed, |one| catalog.fit(one), warnings);
         Ok((changed, reply, document.clone()))
     }
 

@@ -8,6 +8,7 @@ use weir_coord::zookeeper::{PolicyError, Publication, StoredRequests};
 use weir_language::{Need, Severity, requests::LEVEL};
 use weir_model::{
     PolicyVersion,
+    experiment::USERS_LEVEL,
     names::join_names,
     requests::{EntryChange, Requests, changes},
 };
@@ -203,6 +204,26 @@ impl LocalCopy {
         Ok(absent.map(|names| {
             format!("not running, and without this document until they return: {names}")
         }))
+    }
+
+    /// Like [`Self::check_readers`], but also fails if a member that does not run might return to records of
+    /// experiments that it cannot read. If such a record is live already, all members have passed this check.
+    pub(crate) async fn check_readers_of_experiments(
+        &self,
+        level: u32,
+        what: &str,
+    ) -> Result<Option<String>, Status> {
+        if level >= USERS_LEVEL
+            && let Some(names) = self.absent_readers(level, what).await?
+        {
+            let stored = self.store.experiments().await.map_err(status)?;
+            if stored.records.iter().all(|record| record.level() < level) {
+                return Err(Status::failed_precondition(format!(
+                    "not running, and perhaps too old to {what}: {names}; start or remove these members first"
+                )));
+            }
+        }
+        self.check_readers(level, what).await
     }
 
     /// Like [`Self::check_readers`], but returns the names of the members that do not run.

@@ -30,14 +30,16 @@ const COLUMNS: Columns = Columns {
     ],
     aliases: &[("ends_at", "ends_at_ms")],
     end: "ends_at_ms",
+    further: |_| None,
+    remedies: &[],
 };
 
 pub(super) fn run(cli: &Cli, store: Store<'_>, arguments: &Import) -> anyhow::Result<()> {
     let sheet = Sheet::read(&arguments.source, &COLUMNS, entries)?;
-    import::run(cli, arguments, "override", sheet, |overrides| {
+    import::run(cli, arguments, "override", sheet, |overrides, dry_run| {
         store.import(v1::ImportRequest {
             overrides,
-            dry_run: arguments.dry_run,
+            dry_run,
             author: author(),
             ..v1::ImportRequest::default()
         })
@@ -49,7 +51,7 @@ fn entries(row: &Row) -> Result<Vec<v1::ImportedOverride>, String> {
     let verbatim = row.flag("verbatim")?;
     let name = match verbatim {
         true => row.verbatim("customer"),
-        false => row.intact("customer")?,
+        false => row.name("customer")?,
     };
     let common = v1::Override {
         customer: row
@@ -68,7 +70,7 @@ fn entries(row: &Row) -> Result<Vec<v1::ImportedOverride>, String> {
         limit,
     ];
     if settings.iter().all(Option::is_none) {
-        return Err("the row sets nothing; it needs `plan`, `limit`, `month_starts`, or true in `suspended`".to_owned());
+        return Err("the row sets nothing; it needs `plan`, `limit`, `month_starts`, or true in `suspended`. The plan `default` selects the limits' own numbers".to_owned());
     }
     let entry = |setting| v1::ImportedOverride {
         content: Some(v1::Override {

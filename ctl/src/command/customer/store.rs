@@ -85,7 +85,7 @@ impl Store<'_> {
                 let catalog = Catalog::new(&requests);
                 Ok(v1::OverridesReply::new(
                     &stored,
-                    |one| catalog.misfit(one),
+                    |one| catalog.fit(one),
                     Vec::new(),
                 ))
             }
@@ -140,9 +140,10 @@ fn edit_file(
             stored.retain(|one| !changed.contains(one));
         } else {
             warnings.extend(catalog.warn_of_missing_keys(&changed, keys.iter()));
+            warnings.extend(warn_of_older_gates(stored, &changed));
             stored.extend_from_slice(&changed);
         }
-        let reply = v1::OverridesReply::new(&changed, |one| catalog.misfit(one), warnings);
+        let reply = v1::OverridesReply::new(&changed, |one| catalog.fit(one), warnings);
         keep_effective(stored);
         Ok(reply)
     })
@@ -157,7 +158,7 @@ fn import_into_file(
     let keys = RecordsFile::of_keys(path)?.read().unwrap_or_default();
     file.change_if(|stored| {
         keep_effective(stored);
-        let (new, report) = Catalog::new(&requests)
+        let (new, mut report) = Catalog::new(&requests)
             .import_overrides(
                 request.requested_overrides(),
                 &|customer| of_customer(stored, customer),
@@ -166,10 +167,21 @@ fn import_into_file(
                 unix_ms(),
             )
             .map_err(import::refusal)?;
+        report.warnings.extend(warn_of_older_gates(stored, &new));
         let is_changed = !request.dry_run && !new.is_empty();
         stored.extend(new);
         keep_effective(stored);
         Ok((report.into(), is_changed))
+    })
+}
+
+/// Returns a warning if a file gets its first extended row. Unlike a fleet, a file has no list of its readers.
+fn warn_of_older_gates(stored: &[Override], new: &[Override]) -> Option<String> {
+    let is_first =
+        new.iter().any(Override::is_extended) && !stored.iter().any(Override::is_extended);
+    is_first.then(|| {
+        "with `month_starts` or a name with outer blanks, the gates of this file need Weir 0.5.0 or newer; \
+         an older gate ignores all further changes of overrides, and cannot start again".to_owned()
     })
 }
 

@@ -1,7 +1,8 @@
 //! The output of `weir customer` for people.
 
-use weir_model::customer_report::{
-    CustomerReport, LimitUse, NumbersSource, OverrideReport, PlanSource,
+use weir_model::{
+    customer_report::{CustomerReport, LimitUse, NumbersSource, OverrideReport, PlanSource},
+    requests::Numbers,
 };
 use weir_system::unix_ms;
 
@@ -88,7 +89,7 @@ pub(super) fn customer(report: &CustomerReport) -> String {
         table.row(
             [
                 limit.name.clone(),
-                limit.numbers.clone(),
+                Numbers::in_unit(&limit.numbers, limit.unit.as_deref()),
                 used(limit),
                 restored,
                 source(report, limit),
@@ -154,7 +155,10 @@ fn setting(one: &OverrideReport) -> String {
     printable(
         &match (&one.plan, &one.limit, &one.numbers, one.month_starts) {
             (Some(plan), ..) => format!("plan {plan}"),
-            (_, Some(limit), Some(numbers), _) => format!("{limit} = {numbers}"),
+            (_, Some(limit), Some(numbers), _) => format!(
+                "{limit} = {}",
+                Numbers::in_unit(numbers, one.unit.as_deref())
+            ),
             (.., Some(day)) => format!("months from day {day}"),
             _ if one.is_suspension => "suspended".to_owned(),
             _ => "a setting of a newer version".to_owned(),

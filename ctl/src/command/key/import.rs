@@ -6,6 +6,7 @@ use weir_system::unix_time;
 
 use super::{
     secret::{self, MAX_INPUT_BYTES, MIN_SAFE_BYTES},
+    state,
     store::Store,
 };
 use crate::{
@@ -21,10 +22,16 @@ const COLUMNS: Columns = Columns {
     aliases: &[
         ("api_key", "key"),
         ("scope", "scopes"),
+        ("exp", "expires"),
         ("expires_at", "expires"),
         ("expires_at_seconds", "expires"),
     ],
     end: "expires",
+    further: state::kind_of,
+    remedies: &[(
+        "auth",
+        "add it, with the name of an [[auth]] with api_keys in each row",
+    )],
 };
 
 pub(super) fn run(cli: &Cli, store: &Store<'_>, arguments: &Import) -> anyhow::Result<()> {
@@ -48,10 +55,10 @@ pub(super) fn run(cli: &Cli, store: &Store<'_>, arguments: &Import) -> anyhow::R
             "keys that have expired already, and get 401: {expired}"
         ));
     }
-    import::run(cli, arguments, "API key", sheet, |keys| {
+    import::run(cli, arguments, "API key", sheet, |keys, dry_run| {
         store.import(v1::ImportRequest {
             keys,
-            dry_run: arguments.dry_run,
+            dry_run,
             author: author(),
             ..v1::ImportRequest::default()
         })
@@ -63,6 +70,12 @@ fn entry(row: &Row, now_seconds: u64) -> Result<v1::ImportedKey, String> {
     // Anyone could guess a key such as `NULL` or `false`.
     if row.has_placeholder("key") || row.flag("key").is_ok() {
         return Err("the row has no `key`, but only a placeholder".to_owned());
+    }
+    state::check(row)?;
+    if secret::is_masked(key) {
+        return Err(
+            "`key` is masked; export the whole keys, or give these customers new ones".to_owned(),
+        );
     }
     if !secret::is_key(key) {
         return Err(format!(
@@ -77,20 +90,37 @@ fn entry(row: &Row, now_seconds: u64) -> Result<v1::ImportedKey, String> {
         Some(time) => Some(now_seconds.saturating_add(time.as_secs())),
         None => row.end_ms("expires")?.map(|ms| ms / 1_000),
     };
-    let scopes = row
-        .verbatim("scopes")
-        .split([',', ';'])
-        .flat_map(str::split_whitespace);
+    let auth = row
+        .intact("auth")
+        .map_err(|cause| cause + &COLUMNS.remedy("auth"))?;
     Ok(v1::ImportedKey {
         key: Some(v1::ApiKey {
             hash: secret::hash(key).into(),
-            auth: row.intact("auth")?.to_owned(),
-            customer: row.intact("customer")?.to_owned(),
+            auth: auth.to_owned(),
+            customer: row.name("customer")?.to_owned(),
             plan: row.text("plan").map(str::to_owned),
-            scopes: scopes.map(str::to_owned).collect(),
+            scopes: scopes(row),
             created_at_seconds: now_seconds,
             expires_at_seconds,
         }),
         has_relative_end: lifetime.is_some(),
     })
+}
+
+/// Reads words, or a list such as `{read,write}` or `["read", "write"]`.
+fn scopes(row: &Row) -> Vec<String> {
+    let cell = row
+        .text("scopes")
+        .filter(|_| !row.has_placeholder("scopes"))
+        .unwrap_or_default();
+    let within = |open, close| cell.strip_prefix(open)?.strip_suffix(close);
+    let words = match within('{', '}').or_else(|| within('[', ']')) {
+        Some(list) => list.replace(['"', '\''], ""),
+        None => cell.to_owned(),
+    };
+    words
+        .split([',', ';'])
+        .flat_map(str::split_whitespace)
+        .map(str::to_owned)
+        .collect()
 }

@@ -3,7 +3,8 @@
 mod commands;
 mod import;
 mod secret;
+mod state;
 mod store;
 
 pub(super) use commands::{mismatches, run};
-pub(super) use secret::is_generated;
+pub(super) use secret::{could_be_key, is_generated};

@@ -13,6 +13,12 @@ const SECRET_BYTES: usize = 24;
 pub(super) const MAX_INPUT_BYTES: u64 = 4_096;
 /// A shorter key is stored with a warning.
 pub(super) const MIN_SAFE_BYTES: usize = 20;
+/// Length from which messages leave out a name that could be a key.
+const MIN_HIDDEN_BYTES: usize = 8;
+/// Maximum length of a plain word in a name. A longer one could be a key.
+const MAX_WORD_BYTES: usize = 12;
+/// The texts that dashboards show in place of a part of a key, in lower case.
+const MASKS: [&str; 6] = ["***", "...", "…", "•", "xxxxxxxx", "redacted"];
 
 pub(super) fn generate() -> anyhow::Result<String> {
     let mut secret = [0; SECRET_BYTES];
@@ -25,6 +31,20 @@ pub(crate) fn is_generated(text: &str) -> bool {
     text.strip_prefix(PREFIX).is_some_and(|digits| {
         digits.len() == 2 * SECRET_BYTES && digits.bytes().all(|byte| byte.is_ascii_hexdigit())
     })
+}
+
+/// Returns true unless a name is short, or has plain words like `send-sms`. Imported keys have any form.
+pub(crate) fn could_be_key(name: &str) -> bool {
+    let is_plain = |word: &str| {
+        word.len() <= MAX_WORD_BYTES && word.bytes().all(|byte| byte.is_ascii_lowercase())
+    };
+    name.len() >= MIN_HIDDEN_BYTES && !name.split('-').all(is_plain)
+}
+
+/// Returns true for a text such as `sk_live_****abcd`.
+pub(super) fn is_masked(text: &str) -> bool {
+    let text = text.to_ascii_lowercase();
+    MASKS.iter().any(|mask| text.contains(mask))
 }
 
 /// Reads a key from standard input. No message contains it.

@@ -59,6 +59,9 @@ struct Sources<'t> {
     unknown_sources: Vec<&'t str>,
     #[serde(skip)]
     warnings: Vec<String>,
+    /// True if the lines of any source reach into the period.
+    #[serde(skip)]
+    is_any_in_period: bool,
 }
 
 #[derive(Serialize)]
@@ -117,7 +120,7 @@ impl<'t> Report<'t> {
         }
     }
 
-    /// Returns the warnings about sources whose end `--strict` cannot check.
+    /// Returns the warnings about losses that `--strict` cannot rule out.
     pub(super) fn doubts(&self) -> impl Iterator<Item = String> {
         let kinds = [
             (
@@ -130,7 +133,10 @@ impl<'t> Report<'t> {
             ),
         ];
         let found = kinds.into_iter().filter(|(_, count)| *count > 0);
-        found.map(|(kind, count)| format!("sources {kind}: {count}"))
+        let silence = (!self.sources.is_any_in_period).then(|| "no source has a line in the period; if gates served customers then, their files are missing".to_owned());
+        found
+            .map(|(kind, count)| format!("sources {kind}: {count}"))
+            .chain(silence)
     }
 
     pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
@@ -208,6 +214,7 @@ impl<'t> Sources<'t> {
                     }
                 }
             }
+            all.is_any_in_period = true;
             if !lines.writes_marks() {
                 all.unknown_sources.push(source);
             }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use weir_model::{
     names::join_names,
     requests::{
-        ApiKey, Credential, KeyError, Misfit, Numbers, Override, Per, RequestLimit, Requests,
+        ApiKey, Credential, Fit, KeyError, Misfit, Numbers, Override, Per, RequestLimit, Requests,
         Setting, Window,
     },
 };
@@ -67,6 +67,20 @@ impl<'r> Catalog<'r> {
                 Some((limit, _)) => numbers.in_limit(limit).err(),
                 None => Some(Misfit::Limit),
             },
+        }
+    }
+
+    /// Returns the meaning of a stored override under this document.
+    #[must_use]
+    pub fn fit(&self, stored: &Override) -> Fit {
+        let misfit = self.misfit(stored);
+        let limit = self
+            .limits
+            .get(stored.setting.subject())
+            .filter(|_| misfit.is_none());
+        Fit {
+            misfit,
+            unit: limit.map(|(limit, _)| limit.unit()),
         }
     }
 
@@ -207,7 +221,8 @@ impl<'r> Catalog<'r> {
             Diagnostic::new(format!("limit {name:?} cannot have {text:?}: {cause}"))
         };
         let example = || {
-            let own = Numbers::of(limit, Some(limit.allowance));
+            let own = Numbers::of(limit, Some(limit.allowance)).to_string();
+            let own = Numbers::in_unit(&own, Some(limit.unit()));
             format!(
                 "write it like the limit's own `{}`, which is \"{own}\"",
                 limit.allowance.key()

@@ -20,6 +20,8 @@ pub struct Edit<'a> {
     now_ms: u64,
     /// The overrides of each changed customer, afterwards.
     changed: BTreeMap<Box<str>, Vec<Override>>,
+    /// The customers of new overrides that name no `[[auth]]`, although the document has one.
+    plain_names: BTreeSet<Box<str>>,
     warnings: BTreeSet<String>,
 }
 
@@ -35,6 +37,7 @@ impl<'a> Edit<'a> {
             stored,
             now_ms,
             changed: BTreeMap::new(),
+            plain_names: BTreeSet::new(),
             warnings: BTreeSet::new(),
         }
     }
@@ -150,7 +153,7 @@ impl<'a> Edit<'a> {
         if !self.catalog.requests.auths.is_empty()
             && self.catalog.name_within_auth(customer).is_none()
         {
-            self.warnings.insert(format!("{customer:?} is a customer only in the calls of actions; those of routes are named AUTH/NAME"));
+            self.plain_names.insert(customer.clone());
         }
         let name = self.catalog.name_within_auth(customer);
         if new.has_outer_blanks() {
@@ -218,7 +221,13 @@ impl<'a> Edit<'a> {
             let error = format!("there would be more than {} overrides", Override::MAX_COUNT);
             return Err(Diagnostic::new(error).suggest("unset some first"));
         }
-        self.warn_of_new_periods(keys);
+        if self.plain_names.is_empty() {
+            self.warn_of_new_periods(keys);
+        } else {
+            let keys = Vec::from_iter(keys);
+            self.warn_of_plain_names(&keys);
+            self.warn_of_new_periods(keys.into_iter());
+        }
         Ok(self.warnings.into_iter().take(MAX_WARNINGS).collect())
     }
 
@@ -226,6 +235,17 @@ impl<'a> Edit<'a> {
         self.changed
             .entry(customer.into())
             .or_insert_with(|| (self.stored)(customer))
+    }
+
+    /// Warns of customers without an `[[auth]]`, and suggests the owner of a key with the same name.
+    fn warn_of_plain_names(&mut self, keys: &[&ApiKey]) {
+        for customer in self.plain_names.iter().take(MAX_WARNINGS) {
+            let advice = match keys.iter().find(|key| *key.customer == **customer) {
+                Some(key) => format!("; did you mean {:?}?", format!("{}/{customer}", key.auth)),
+                None => String::new(),
+            };
+            self.warnings.insert(format!("{customer:?} is a customer only in the calls of actions; those of routes are named AUTH/NAME{advice}"));
+        }
     }
 
     /// Warns of the limits in which a customer gets another counter. The plan in a token is not known here.
