@@ -114,6 +114,13 @@ fn stall(gate: &mut Process, service: &Service) {
     let clients = Vec::from_iter(pairs);
     let mut without_key = connect(Kind::RedisPy);
     gate.signal(Signal::SIGSTOP);
+    wait_until("all threads of the gate have stopped", || {
+        let threads = fs::read_dir(format!("/proc/{}/task", gate.id())).expect("the gate runs");
+        threads.flatten().all(|thread| {
+            fs::read_to_string(thread.path().join("status"))
+                .is_ok_and(|status| status.contains("\nState:\tT"))
+        })
+    });
     thread::scope(|scope| {
         for (mut client, course) in clients {
             scope.spawn(move || {
