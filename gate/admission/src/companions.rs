@@ -39,9 +39,10 @@ pub(crate) async fn admit(
         all.extend(has_large_reserve(item, charge).then(|| mark(charge)));
     }
     let buckets: PerLimit<_> = blocks.iter().map(|(_, block)| block.bucket).collect();
-    let (mut counted, reads) = join(
-        counting.admit_with_minimums(&mut all, &holders, enforced, timeout),
+    // The blocks are read first. Otherwise the refusal of a later request could block one that was within the limit.
+    let (reads, mut counted) = join(
         counting.charge_all(&buckets, timeout),
+        counting.admit_with_minimums(&mut all, &holders, enforced, timeout),
     )
     .await;
     charges.copy_from_slice(&all[..charges.len()]);

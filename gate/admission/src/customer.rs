@@ -8,7 +8,7 @@ use weir_gate_experiments::Enrolment;
 use weir_language::{Diagnostic, requests::Catalog};
 use weir_model::{
     customer_report::{CustomerReport, LimitUse, NumbersSource, PlanSource},
-    requests::{Allowance, Numbers, Per, Terms},
+    requests::{Allowance, Numbers, Per, Terms, Window},
     time::millis,
 };
 use weir_proto::admin::v1;
@@ -63,6 +63,31 @@ impl Rules {
             plan,
             plan_source,
         })
+    }
+
+    /// Moves the running windows of a customer's monthly quotas to its present calendar. It counts nothing.
+    pub async fn align_months(&self, customer: &str) {
+        let counting = self.admission.counting();
+        let overrides = self.admission.overrides().of(customer.as_bytes());
+        let own = self
+            .limits
+            .iter()
+            .filter(|rule| rule.limit.per == [Per::Customer]);
+        let reads = Vec::from_iter(own.filter_map(|rule| {
+            let monthly = rule
+                .limit
+                .allowances()
+                .find(|one| one.period() == Some(Window::CalendarMonth))?;
+            Some(rule.charge(
+                counting,
+                customer,
+                monthly,
+                overrides.terms(),
+                0,
+                Duration::ZERO,
+            ))
+        }));
+        counting.read(&reads).await;
     }
 
     /// Returns the plan of a customer's API keys, if it has some and they agree.

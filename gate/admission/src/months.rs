@@ -7,13 +7,10 @@ use std::{
     collections::BTreeSet,
     mem,
     sync::{Mutex, PoisonError},
-    time::Duration,
 };
 
 use tokio::sync::Notify;
-use weir_model::requests::{Override, Per, Setting, Window};
-
-use crate::rules::Rules;
+use weir_model::requests::{Override, Setting};
 
 /// The customers whose counters have yet to be read. Beyond [`Override::MAX_COUNT`] they wait for their next request.
 #[derive(Default)]
@@ -55,32 +52,5 @@ impl ChangedMonths {
                 .lock()
                 .unwrap_or_else(PoisonError::into_inner),
         )
-    }
-}
-
-impl Rules {
-    /// Moves the running windows of a customer's monthly quotas to its present calendar. It counts nothing.
-    pub async fn align_months(&self, customer: &str) {
-        let counting = self.admission.counting();
-        let overrides = self.admission.overrides().of(customer.as_bytes());
-        let own = self
-            .limits
-            .iter()
-            .filter(|rule| rule.limit.per == [Per::Customer]);
-        let reads = Vec::from_iter(own.filter_map(|rule| {
-            let monthly = rule
-                .limit
-                .allowances()
-                .find(|one| one.period() == Some(Window::CalendarMonth))?;
-            Some(rule.charge(
-                counting,
-                customer,
-                monthly,
-                overrides.terms(),
-                0,
-                Duration::ZERO,
-            ))
-        }));
-        counting.read(&reads).await;
     }
 }

@@ -1,6 +1,12 @@
 //! The overrides of customers. Each ends by this gate's wall clock.
 
-use std::{ops::Range, sync::Arc};
+use std::{
+    ops::Range,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
 
 use smallvec::SmallVec;
 use weir_model::requests::{Override, Terms};
@@ -19,6 +25,8 @@ const INLINE_NAME_BYTES: usize = 64;
 #[derive(Default)]
 pub struct Overrides {
     shards: Shards<Override>,
+    /// False until the first override, so that a gate without any looks none up.
+    is_used: AtomicBool,
     pub changed_months: ChangedMonths,
 }
 
@@ -42,6 +50,7 @@ impl Overrides {
     /// Replaces the overrides of a shard, and returns them.
     pub fn replace(&self, index: u8, mut overrides: Vec<Override>) -> Arc<Vec<Override>> {
         Override::sort(&mut overrides);
+        self.is_used.fetch_or(!overrides.is_empty(), Relaxed);
         let old = Arc::clone(&self.shards.load(index));
         let new = self.shards.replace(index, overrides);
         self.changed_months.compare(&old, &new);
@@ -62,7 +71,15 @@ impl Overrides {
         self.of(&name)
     }
 
+    #[inline]
     pub(crate) fn of(&self, customer: &[u8]) -> CustomerOverrides {
+        match self.is_used.load(Relaxed) {
+            true => self.find(customer),
+            false => CustomerOverrides::default(),
+        }
+    }
+
+    fn find(&self, customer: &[u8]) -> CustomerOverrides {
         let shard = self.shards.load(Override::shard_of(customer));
         let first = shard.partition_point(|one| one.customer.as_bytes() < customer);
         let count = shard[first..]

@@ -164,7 +164,7 @@ impl Step {
     pub(crate) fn conclude(&mut self) {
         self.count_shadows();
         if self.counted.is_admitted() {
-            self.count_admission();
+            return self.count_admission();
         }
         for (item, outcome) in self.enforced() {
             if let Some((event, ..)) = refusal_of(outcome.verdict) {

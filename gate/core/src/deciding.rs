@@ -49,7 +49,7 @@ pub(crate) fn answer(
     let mut outcome = table.charge(charge, excess, now);
     outcome.before = outcome.before.max(clears_hits.into());
     outcome.receipt = receipt(charge, outcome, epoch, now);
-    outcome.receipt.generation = resets::generation(table, charge.key);
+    outcome.receipt.generation = table.generation(charge.key);
     let mut block = None;
     // A block and the refilled bucket of a strict limit could be spent at the same moment.
     if wanted > 0 && outcome.verdict == Verdict::Within && !charge.is_strict {
@@ -75,7 +75,7 @@ pub(crate) fn refund(table: &mut Table, charge: Charge, block: Block, epoch: u64
     // Like a settlement, this read leaves the window in its present calendar.
     let present = table.charge(charge.with_hits(0), Excess::Counted, now);
     let present = Receipt {
-        generation: resets::generation(table, charge.key),
+        generation: table.generation(charge.key),
         ..receipt(charge, present, epoch, now)
     };
     match (charge.limit, table.get(charge.key)) {

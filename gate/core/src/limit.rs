@@ -5,7 +5,12 @@ use core::{
     time::Duration,
 };
 
-use crate::{boundaries::Boundaries, bucket::interval_ns, key::Key, window::Period};
+use crate::{
+    boundaries::Boundaries,
+    bucket::interval_ns,
+    key::Key,
+    window::{CALENDAR_MONTH, Period},
+};
 
 /// An elastic limit may be exceeded by one part in this number.
 const EXCESS_DIVISOR: u64 = 10;
@@ -50,7 +55,7 @@ pub enum Limit {
 
 impl Limit {
     /// The length of windows that are the months of the calendar: the mean month, in seconds.
-    pub const CALENDAR_MONTH: NonZeroU64 = NonZeroU64::new(2_629_746).expect("it is not zero");
+    pub const CALENDAR_MONTH: NonZeroU64 = CALENDAR_MONTH;
 
     /// Returns the highest count that is within the limit.
     #[must_use]

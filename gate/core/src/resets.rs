@@ -10,7 +10,7 @@ use core::time::Duration;
 use crate::{
     bucket::Bucket,
     counter::Counter,
-    key::{Key, STAMP_GROUP},
+    key::Key,
     table::Table,
     time::{Time, nanos},
     window::Window,
@@ -21,22 +21,6 @@ pub const MAX_REFUND_AGE: Duration = Duration::from_hours(1);
 /// The time that a stamp lasts beyond that, for refunds on their way and for differences between clocks.
 const STAMP_MARGIN: Duration = Duration::from_mins(5);
 
-/// Returns the generation of a counter. It needs no lookup on a server without recent resets.
-#[inline]
-pub(crate) fn generation(table: &Table, key: Key) -> u64 {
-    match table.has_keys_of(STAMP_GROUP) {
-        true => generation_in(table.get(key.stamp())),
-        false => 0,
-    }
-}
-
-pub(crate) const fn generation_in(stamp: Option<Counter>) -> u64 {
-    match stamp {
-        Some(Counter::Window(window)) => window.count,
-        _ => 0,
-    }
-}
-
 /// Returns the generation of a reset at this time. It is above those of stamps that have expired, and a server that
 /// admits a request in advance can name it without the owner.
 pub(crate) fn generation_at(now: Time) -> u64 {
@@ -46,7 +30,7 @@ pub(crate) fn generation_at(now: Time) -> u64 {
 /// Begins a counter's next generation. Returns false if the stamp finds no room.
 #[cold]
 pub(crate) fn stamp(table: &mut Table, key: Key, now: Time) -> bool {
-    let last = generation(table, key);
+    let last = table.generation(key);
     let stamp = Window {
         count: generation_at(now).max(last.saturating_add(1)),
         end_s: now

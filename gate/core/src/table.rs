@@ -11,7 +11,6 @@ use crate::{
     key::{GROUPS, Key, STAMP_GROUP},
     key_map::KeyMap,
     limit::{Charge, Outcome, Verdict},
-    resets,
     time::{TICK, Time},
 };
 
@@ -69,10 +68,10 @@ pub(crate) struct DetachedShard {
 }
 
 impl DetachedShard {
-    /// Returns the [generation](resets::generation) of a counter.
+    /// Returns the [generation](Table::generation) of a counter.
     pub(crate) fn generation(&self, key: Key) -> u64 {
         match self.may_have_stamps {
-            true => resets::generation_in(self.shard.counters.get(key.stamp()).copied()),
+            true => self.shard.generation(key),
             false => 0,
         }
     }
@@ -99,6 +98,13 @@ impl DetachedShard {
 }
 
 impl Shard {
+    fn generation(&self, key: Key) -> u64 {
+        match self.counters.get(key.stamp()) {
+            Some(Counter::Window(stamp)) => stamp.count,
+            _ => 0,
+        }
+    }
+
     /// Applies a charge. The counter of a new key is returned instead of stored.
     fn charge(&mut self, charge: Charge, excess: Excess, now: Time) -> (Outcome, Option<Counter>) {
         let stored = self.counters.value_mut(charge.key);
@@ -222,6 +228,15 @@ impl Table {
 
     pub(crate) fn has_keys_of(&self, group: usize) -> bool {
         self.groups[group] > 0
+    }
+
+    /// Returns the number in the stamp of a counter's last reset, or 0. Without recent resets it needs no lookup.
+    #[inline]
+    pub(crate) fn generation(&self, key: Key) -> u64 {
+        match self.has_keys_of(STAMP_GROUP) {
+            true => self.shards[key.partition().index()].generation(key),
+            false => 0,
+        }
     }
 
     pub(crate) fn get(&self, key: Key) -> Option<Counter> {

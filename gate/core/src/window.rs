@@ -4,8 +4,10 @@ use core::{num::NonZeroU64, time::Duration};
 
 use weir_model::time::month_of;
 
-use crate::{boundaries::Boundaries, limit::Limit};
+use crate::boundaries::Boundaries;
 
+/// The mean month in seconds, which stands for the months of the calendar.
+pub(crate) const CALENDAR_MONTH: NonZeroU64 = NonZeroU64::new(2_629_746).expect("it is not zero");
 const DAY_S: u64 = 86_400;
 /// The least difference between the ends of two months that stands for another first day, and not for another zone.
 const SHORTEST_DAY_S: u64 = 23 * 3_600;
@@ -35,7 +37,7 @@ impl Period {
         if let Some(boundaries) = self.boundaries {
             return boundaries.around(unix_s, self.seconds);
         }
-        if self.seconds == Limit::CALENDAR_MONTH {
+        if self.seconds == CALENDAR_MONTH {
             let (first, next) = month_of(unix_s / DAY_S);
             return (first * DAY_S, next.saturating_mul(DAY_S));
         }
@@ -56,7 +58,7 @@ impl Period {
         } else {
             next_end_s
         };
-        let is_other_day = self.seconds == Limit::CALENDAR_MONTH
+        let is_other_day = self.seconds == CALENDAR_MONTH
             && own_s.abs_diff(end_s).min(own_s.abs_diff(next_end_s)) >= SHORTEST_DAY_S;
         if own_s > furthest_s || is_current && (own_s < end_s || is_other_day) {
             end_s

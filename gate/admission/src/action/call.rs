@@ -210,6 +210,7 @@ impl<'a> Call<'a> {
     }
 
     /// Returns an error if the call lacks a value of a limit's key.
+    #[inline]
     pub(super) fn check_key(&self, rule: &Rule) -> Result<(), CallError> {
         let lacking = rule.limit.per.iter().find(|part| !self.has(part));
         lacking.map_or(Ok(()), |part| Err(missing(part, rule)))

@@ -75,25 +75,33 @@ impl<'a> Value<'a> {
         self
     }
 
+    /// Parses the value. It is inlined, since most fields are absent.
+    #[inline(always)]
     pub(super) fn parse<T>(
         self,
         expected: &'static str,
         parse: impl FnOnce(&'a str) -> Option<T>,
     ) -> Result<Option<T>, CallError> {
-        let parsed = self.text.map(|text| {
-            str::from_utf8(text)
-                .ok()
-                .and_then(parse)
-                .ok_or_else(|| CallError::Value {
-                    field: self.field,
-                    value: Quoted::new(text),
-                    expected,
-                })
-        });
-        parsed.transpose()
+        let Some(text) = self.text else {
+            return Ok(None);
+        };
+        match str::from_utf8(text).ok().and_then(parse) {
+            None => Err(self.error(expected)),
+            parsed => Ok(parsed),
+        }
+    }
+
+    #[cold]
+    fn error(self, expected: &'static str) -> CallError {
+        CallError::Value {
+            field: self.field,
+            value: Quoted::new(self.text.unwrap_or_default()),
+            expected,
+        }
     }
 
     /// Parses an amount. A huge one saturates, so that it is refused instead of causing an error.
+    #[inline(always)]
     pub(super) fn amount(self) -> Result<Option<u64>, CallError> {
         self.parse("a whole number from 0 on", |text| {
             // Python writes a float such as the result of `6 / 2` in this way.

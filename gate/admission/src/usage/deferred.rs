@@ -5,6 +5,9 @@ use weir_proto::gate::v1::OpenUsage;
 
 use super::{Account, Usage};
 
+/// The room that an encoded account gets at first.
+const EXPECTED_ACCOUNT_BYTES: usize = 64;
+
 /// The usage of a call with a ticket, which is recorded when this is dropped.
 pub(crate) struct Deferred {
     usage: Usage,
@@ -17,7 +20,7 @@ pub(crate) struct Deferred {
 impl Usage {
     /// Returns the usage of a call that ends later.
     pub(crate) fn defer(&self, account: Account<'_>, sums: Sums) -> Deferred {
-        let mut encoded = Vec::new();
+        let mut encoded = Vec::with_capacity(EXPECTED_ACCOUNT_BYTES);
         account.encode(&mut encoded);
         self.announce(&encoded);
         Deferred {

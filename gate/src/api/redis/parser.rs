@@ -32,7 +32,43 @@ pub(super) enum ParseError {
 }
 
 /// Returns the words of the first command, of which there is at least one, and the input that follows it.
+#[inline]
 pub(super) fn parse(input: &[u8]) -> Result<(Words<'_>, &[u8]), ParseError> {
+    parse_short(input).map_or_else(|| parse_any(input), Ok)
+}
+
+/// Parses a complete command of at most 99 words with at most 99 bytes each, which is below [`MAX_CALL_BYTES`].
+#[inline]
+fn parse_short(input: &[u8]) -> Option<(Words<'_>, &[u8])> {
+    let (count, mut rest) = short_length(input.strip_prefix(b"*")?)?;
+    let mut words = Words::new();
+    for _ in 0..count {
+        let (length, text) = short_length(rest.strip_prefix(b"$")?)?;
+        let (word, end) = text.split_at_checked(length)?;
+        rest = end.strip_prefix(b"\r\n")?;
+        words.push(word);
+    }
+    (count > 0).then_some((words, rest))
+}
+
+#[inline]
+fn short_length(input: &[u8]) -> Option<(usize, &[u8])> {
+    let digit = |byte: &u8| usize::from(byte - b'0');
+    match input {
+        [ones @ b'0'..=b'9', b'\r', b'\n', rest @ ..] => Some((digit(ones), rest)),
+        [
+            tens @ b'0'..=b'9',
+            ones @ b'0'..=b'9',
+            b'\r',
+            b'\n',
+            rest @ ..,
+        ] => Some((10 * digit(tens) + digit(ones), rest)),
+        _ => None,
+    }
+}
+
+#[inline(never)]
+fn parse_any(input: &[u8]) -> Result<(Words<'_>, &[u8]), ParseError> {
     let mut cursor = Cursor { input, position: 0 };
     let count = cursor.length(b'*')?;
     if count == 0 {
@@ -157,6 +193,19 @@ mod tests {
 
     fn command(random: &mut Rng) -> Vec<Vec<u8>> {
         (0..random.usize(1..5)).map(|_| text(random, 12)).collect()
+    }
+
+    #[test]
+    fn short_commands_are_parsed_as_any_other() {
+        assert!(encode(&[[0; 99]; 99]).len() <= MAX_CALL_BYTES);
+        for seed in 0..5_000 {
+            let mut random = Rng::with_seed(seed);
+            let mut input = encode(&command(&mut random));
+            assert!(parse_short(&input).is_some(), "seed {seed}");
+            let position = random.usize(..input.len());
+            input[position] = *random.choice(ALPHABET).unwrap();
+            assert_eq!(parse(&input), parse_any(&input), "seed {seed}");
+        }
     }
 
     #[test]

@@ -131,14 +131,19 @@ impl Encoder<'_> {
     }
 
     /// Most numbers of a reply have one digit, and then take a single store.
-    #[inline]
+    #[inline(always)]
     fn number(&mut self, marker: u8, number: i64) {
         match u8::try_from(number) {
             Ok(digit @ 0..=9) => self
                 .0
                 .extend_from_slice(&[marker, b'0' + digit, b'\r', b'\n']),
-            _ => self.line(marker, itoa::Buffer::new().format(number)),
+            _ => self.long_number(marker, number),
         }
+    }
+
+    #[inline(never)]
+    fn long_number(&mut self, marker: u8, number: i64) {
+        self.line(marker, itoa::Buffer::new().format(number));
     }
 
     fn line(&mut self, marker: u8, text: &str) {

@@ -72,6 +72,10 @@ impl Session {
         match parse(input) {
             Ok((words, rest)) => {
                 *input = rest;
+                // Most commands are this one, which then needs no conversion of its case.
+                if words[0] == b"WEIR.TAKE" && self.is_trusted(api) && !self.is_in_transaction {
+                    return Some(Command::Call(Verb::Take, words));
+                }
                 Some(self.accept(api, words, !rest.is_empty()))
             }
             Err(ParseError::Incomplete) => None,
