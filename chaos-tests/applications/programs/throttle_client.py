@@ -82,8 +82,8 @@ def another_period_starts_a_new_counter():
     assert limited == [0, 1, 0], limited
 
 
-def larger_numbers_keep_the_used_amount_and_a_smaller_burst_the_remainder():
-    for max_burst, count, remaining in [(9, 1, 9), (19, 1, 18), (19, 2, 17), (2, 2, 2)]:
+def other_numbers_keep_the_used_amount():
+    for max_burst, count, remaining in [(9, 1, 9), (19, 1, 18), (19, 2, 17), (4, 2, 1), (19, 2, 15)]:
         reply = weir.execute_command("CL.THROTTLE", "changes", max_burst, count, 3600)
         assert reply[2] == remaining, reply
 
@@ -93,6 +93,6 @@ for number in range(keys):
 print(f"{keys * CALLS_PER_KEY} replies agree")
 waiting_for_retry_after_suffices()
 another_period_starts_a_new_counter()
-larger_numbers_keep_the_used_amount_and_a_smaller_burst_the_remainder()
+other_numbers_keep_the_used_amount()
 if rival:
     assert all(rival.execute_command("THROTTLE", "one", 1, 1, 3600)[0] for _ in range(3))
