@@ -6,7 +6,10 @@ use std::{
     collections::BTreeMap,
     fmt::{self, Display},
     path::{self, Path},
-    sync::{Arc, Mutex, MutexGuard, Once, PoisonError, Weak},
+    sync::{
+        Arc, Mutex, MutexGuard, Once, PoisonError, Weak,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     thread,
     time::{Duration, Instant},
 };
@@ -34,6 +37,8 @@ pub struct FileState(Arc<Entry>);
 
 struct Entry {
     file: String,
+    /// False once its [`FileState`] is dropped. A refresh or a report may still hold the entry then.
+    is_followed: AtomicBool,
     rejection: Mutex<Option<Rejection>>,
     refresh: Box<dyn Fn() + Send + Sync>,
 }
@@ -52,6 +57,7 @@ impl FileState {
         let path = path::absolute(&path).unwrap_or_else(|_| path.as_ref().to_owned());
         let entry = Arc::new(Entry {
             file: path.display().to_string(),
+            is_followed: AtomicBool::new(true),
             rejection: Mutex::default(),
             refresh: Box::new(refresh),
         });
@@ -91,6 +97,12 @@ impl FileState {
     }
 }
 
+impl Drop for FileState {
+    fn drop(&mut self) {
+        self.0.is_followed.store(false, Relaxed);
+    }
+}
+
 impl fmt::Debug for FileState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("FileState").field(&self.0.file).finish()
@@ -116,7 +128,10 @@ pub fn rejected() -> impl Iterator<Item = (String, Rejection)> {
 fn states() -> BTreeMap<String, Option<Rejection>> {
     start_refreshing();
     let mut states = BTreeMap::<_, Option<Rejection>>::new();
-    for entry in entries() {
+    for entry in entries()
+        .iter()
+        .filter(|entry| entry.is_followed.load(Relaxed))
+    {
         let state = states.entry(entry.file.clone()).or_default();
         if state.is_none() {
             state.clone_from(&locked(&entry.rejection));
@@ -183,6 +198,7 @@ mod tests {
         let [strict, lenient] = ["/shared"; 2].map(FileState::new);
         strict.reject("no");
         assert_eq!(listed(), [true]);
+        let _refreshing = entries();
         drop(strict);
         assert_eq!(listed(), [false]);
         drop(lenient);
