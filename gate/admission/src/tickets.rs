@@ -246,21 +246,40 @@ impl Open {
 
 impl Ticket {
     pub(crate) fn parse(text: &[u8]) -> Option<Self> {
-        u128::from_str_radix(str::from_utf8(text).ok()?, 16)
-            .ok()
-            .map(Self)
+        let digits: &[u8; 2 * size_of::<Self>()] = text.try_into().ok()?;
+        let append =
+            |number: u128, &digit| Some(number << 4 | u128::from(char::from(digit).to_digit(16)?));
+        digits.iter().try_fold(0, append).map(Self)
     }
 }
 
 impl fmt::Display for Ticket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:032x}", self.0)
+        let digit = |value: u8| b"0123456789abcdef"[usize::from(value & 0xf)];
+        let digits = self
+            .0
+            .to_be_bytes()
+            .map(|byte| [digit(byte >> 4), digit(byte)]);
+        f.write_str(str::from_utf8(digits.as_flattened()).map_err(|_| fmt::Error)?)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_ticket_is_32_hexadecimal_digits() {
+        for seed in 0..1_000 {
+            let mut random = fastrand::Rng::with_seed(seed);
+            let ticket = Ticket(random.u128(..) >> random.u32(..128));
+            let mut text = ticket.to_string().into_bytes();
+            assert_eq!(text, format!("{:032x}", ticket.0).as_bytes(), "seed {seed}");
+            assert!(Ticket::parse(&text) == Some(ticket), "seed {seed}");
+            text[random.usize(..32)] = random.u8(b'g'..);
+            assert!(Ticket::parse(&text).is_none(), "seed {seed}");
+        }
+    }
 
     #[test]
     fn tickets_are_distinct_and_bounded() {

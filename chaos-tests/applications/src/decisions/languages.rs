@@ -1,7 +1,7 @@
 //! Runs the manual's examples for further languages, and redis-rs. Each must make all its calls on one connection.
 //!
-//! Jedis, Lettuce, go-redis and StackExchange.Redis are in none of the registries that the chore uses. The gate's own
-//! tests send their handshakes.
+//! Current releases of Jedis, Lettuce, go-redis and StackExchange.Redis are in none of the registries that the chore
+//! uses. The gate's own tests send their handshakes.
 
 use std::fs;
 

@@ -190,7 +190,7 @@ fn malformed_znodes_are_named() {
         ("/a/b", "", "lacks its parent"),
         (
             "/experiments",
-            r#"{"format":3,"records":[]}"#,
+            r#"{"format":4,"records":[]}"#,
             "newer version",
         ),
         (
