@@ -16,17 +16,22 @@ const SAMPLE_STEP: usize = 100;
 
 pub(super) fn run(arguments: &Arguments, checks: &mut Checks) -> Result<()> {
     let api = Api::start(arguments);
-    let path = api.fleet.nodes[0].path("import.csv");
+    let path = |kind: &str| api.fleet.nodes[0].path(&format!("{kind}s.csv"));
     let key = |number| format!("sk_live_{number:032}");
-    let rows = (0..ROWS).map(|number| format!("partners,customer-{number},{},true\n", key(number)));
-    fs::write(
-        &path,
-        format!("auth,customer,key,suspended\n{}", String::from_iter(rows)),
-    )?;
+    let write = |kind, column, value: &dyn Fn(u32) -> String| {
+        let rows =
+            (0..ROWS).map(|number| format!("partners,customer-{number},{}\n", value(number)));
+        fs::write(
+            path(kind),
+            format!("auth,customer,{column}\n{}", String::from_iter(rows)),
+        )
+    };
+    write("key", "key", &key)?;
+    write("customer", "suspended", &|_| "true".to_owned())?;
     let import = |kind: &str, status| {
         let begun = Instant::now();
         let reply = api
-            .weir(&format!("{kind} import {} --json", path.display()))
+            .weir(&format!("{kind} import {} --json", path(kind).display()))
             .json();
         for number in (0..ROWS).step_by(SAMPLE_STEP) {
             wait_for_status(&api.gates(), &key(number), status);
