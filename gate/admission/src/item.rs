@@ -4,10 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use http::StatusCode;
 use weir_counting::{Charge, Outcome, Verdict};
-use weir_model::{
-    names::clipped,
-    requests::{Allowance, Terms},
-};
+use weir_model::{names::clipped, requests::Allowance};
 
 use crate::{
     block::Block,
@@ -137,16 +134,7 @@ impl Item {
         rule.limit.block_for?;
         if self.is_shared {
             let key = requester.key(&rule.limit);
-            charge.key = rule
-                .charge(
-                    requester.counting(),
-                    &key,
-                    self.allowance,
-                    Terms::default(),
-                    0,
-                    Duration::ZERO,
-                )
-                .key;
+            charge.key = rule.counter_key(requester.counting(), &key);
         }
         Block::of(&rule.limit, charge)
     }

@@ -3,7 +3,7 @@
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use http::{StatusCode, header::RETRY_AFTER};
-use weir_counting::{Charge, Counting, Limit, Outcome, Verdict};
+use weir_counting::{Charge, Counting, Key, Limit, Outcome, Verdict};
 use weir_gate_core::Boundaries;
 use weir_gate_experiments::{Condition, Scope};
 use weir_language::calendar::Calendar;
@@ -212,6 +212,12 @@ impl Rule {
         }
     }
 
+    /// Returns the identity of a key's own counter.
+    #[inline]
+    pub(crate) fn counter_key(&self, counting: &Counting, key: &str) -> Key {
+        counting.key(&self.name, [KEY_SPACE, &self.key_name, key])
+    }
+
     /// Returns a charge that may be held for `wait`, but not beyond `time_left`.
     pub(crate) fn charge(
         &self,
@@ -222,7 +228,7 @@ impl Rule {
         hits: u32,
         time_left: Duration,
     ) -> Charge {
-        let key = counting.key(&self.name, [KEY_SPACE, &self.key_name, key]);
+        let key = self.counter_key(counting, key);
         let wait = self.limit.wait.unwrap_or_default();
         let mut numbers = numbers(allowance);
         if let Limit::Quota { boundaries, .. } = &mut numbers
@@ -282,7 +288,7 @@ fn tokens_within(allowance: Allowance, time: Duration) -> u32 {
     returned.try_into().unwrap_or(u32::MAX)
 }
 
-const fn numbers(allowance: Allowance) -> Limit {
+pub(crate) const fn numbers(allowance: Allowance) -> Limit {
     match allowance {
         Allowance::Rate {
             seconds,

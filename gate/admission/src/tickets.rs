@@ -253,6 +253,7 @@ impl Ticket {
     }
 }
 
+/// Writes what `{:032x}` would, with fewer instructions.
 impl fmt::Display for Ticket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let digit = |value: u8| b"0123456789abcdef"[usize::from(value & 0xf)];

@@ -11,9 +11,9 @@ use super::{
 /// The list that names a user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Listing {
-    /// That of the arm at this position.
+    /// The list of the arm at this position.
     Arm(usize),
-    /// One in another experiment of the layer. The user takes no part in this one.
+    /// A list in another experiment of the layer. The user takes no part in this one.
     Neighbour,
 }
 

@@ -10,7 +10,7 @@ use super::{
     call::Call,
     decision::{CallDecision, Finding, whole_millis},
 };
-use crate::requester::Requester as _;
+use crate::{limit::numbers, requester::Requester as _};
 
 impl CallDecision {
     /// Adds the state of each enforced limit, if the call has asked for that.
@@ -34,24 +34,24 @@ async fn state(finding: &Finding, call: &Call<'_>, is_counted: bool) -> CallLimi
         outcome,
         ..
     } = finding;
-    let charge = call.charge(rule, *allowance);
+    let limit = numbers(*allowance);
     let is_refused = outcome.verdict != Verdict::Within;
-    let reset = match charge.limit {
+    let reset = match limit {
         Limit::Slots { .. } => Duration::ZERO,
         // A minimum or a block may have replaced the counts and the time of the bucket itself.
         Limit::Bucket { .. }
             if rule.limit.minimum.is_some() || rule.has_companions && outcome.verdict.is_over() =>
         {
-            let read = call.counting().read(&[charge]).await[0];
+            let read = call.counting().read(&[call.charge(rule, *allowance)]).await[0];
             let is_waiting =
                 is_refused && finding.amount <= rule.limit.largest_amount(*allowance).into();
-            until_full(read, charge.limit, true).max(if is_waiting {
+            until_full(read, limit, true).max(if is_waiting {
                 outcome.reset
             } else {
                 Duration::ZERO
             })
         }
-        Limit::Bucket { .. } => until_full(*outcome, charge.limit, is_counted),
+        Limit::Bucket { .. } => until_full(*outcome, limit, is_counted),
         Limit::Window { .. } | Limit::Quota { .. } => outcome.reset,
     };
     CallLimit {

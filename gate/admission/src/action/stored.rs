@@ -7,18 +7,6 @@ use weir_proto::gate::v1::CallReply;
 use super::decision::{CallDecision, Extras};
 use crate::{reason::Reason, standing::STANDARD_HEADERS, tickets::Ticket};
 
-/// The reasons for which a call is refused. One of a later release is read as the first.
-const REASONS: [Reason; 8] = [
-    Reason::LimitUnavailable,
-    Reason::OverLimit,
-    Reason::TooLarge,
-    Reason::Suspended,
-    Reason::TooManyKeys,
-    Reason::TooManyTickets,
-    Reason::NoPolicy,
-    Reason::UnknownTicket,
-];
-
 impl From<&CallDecision> for CallReply {
     fn from(decision: &CallDecision) -> Self {
         Self {
@@ -40,12 +28,14 @@ impl From<&CallDecision> for CallReply {
 
 impl From<CallReply> for CallDecision {
     fn from(reply: CallReply) -> Self {
-        let reason = REASONS
-            .into_iter()
+        let reason = Reason::ALL
+            .iter()
+            .copied()
             .find(|reason| reason.label() == reply.reason);
         let headers = STANDARD_HEADERS.into_iter().zip(reply.headers);
         Self {
-            reason: (!reply.reason.is_empty()).then(|| reason.unwrap_or(REASONS[0])),
+            // A later release may have further reasons.
+            reason: (!reply.reason.is_empty()).then(|| reason.unwrap_or(Reason::LimitUnavailable)),
             wait: Duration::from_millis(reply.wait_ms),
             limit: (!reply.limit.is_empty()).then(|| (reply.limit.into(), reply.remaining)),
             ticket: Ticket::parse(reply.ticket.as_bytes()),

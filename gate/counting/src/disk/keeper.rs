@@ -130,7 +130,8 @@ impl Files {
                 done,
             }) = finish
             {
-                self.absorb_handed_over(&hub, false);
+                let files = identities(&self.directory).unwrap_or_default();
+                self.absorb_handed_over(&files, &hub, false);
                 self.save(&hub);
                 // The file may have been damaged since its first writes.
                 self.start_next_file();
@@ -162,16 +163,16 @@ impl Files {
         self.unreadable.retain(|id| others.contains(id));
         self.unlabelled.retain(&others);
         let mut is_alone = true;
-        for id in others {
+        for &id in &others {
             is_alone &= self.try_absorb(id, hub, false) != Some(Found::Locked);
         }
-        self.absorb_handed_over(hub, is_alone);
+        self.absorb_handed_over(&others, hub, is_alone);
     }
 
     /// Discards the files whose counters have come by link. Without a link it takes them in, if no other process of
     /// this service runs from which they could still come.
-    fn absorb_handed_over(&mut self, hub: &Hub, is_alone: bool) {
-        for id in identities(&self.directory).unwrap_or_default() {
+    fn absorb_handed_over(&mut self, files: &[StoreId], hub: &Hub, is_alone: bool) {
+        for &id in files {
             if note_of(&path_of(&self.directory, id)).exists() {
                 self.try_absorb(id, hub, is_alone);
             }

@@ -1,16 +1,14 @@
 //! The state of one connection, and the commands with which clients set it up.
 
-use std::{
-    sync::{
-        LazyLock,
-        atomic::{AtomicI64, Ordering::Relaxed},
-    },
-    time::UNIX_EPOCH,
+use std::sync::{
+    LazyLock,
+    atomic::{AtomicI64, Ordering::Relaxed},
 };
 
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 use weir_admission::Quoted;
+use weir_system::unix_time;
 
 use super::{
     command::{Command, Verb},
@@ -183,10 +181,8 @@ impl Session {
 
     fn id(&mut self) -> i64 {
         /// Begins at the time in microseconds, and so above the ids of the connections that a reload passes on.
-        static NEXT: LazyLock<AtomicI64> = LazyLock::new(|| {
-            let now = UNIX_EPOCH.elapsed().unwrap_or_default();
-            AtomicI64::new(now.as_micros().try_into().unwrap_or(1))
-        });
+        static NEXT: LazyLock<AtomicI64> =
+            LazyLock::new(|| AtomicI64::new(unix_time().as_micros().try_into().unwrap_or(1)));
         *self.id.get_or_insert_with(|| NEXT.fetch_add(1, Relaxed))
     }
 
