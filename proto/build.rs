@@ -4,7 +4,7 @@ use std::{env, error::Error, fs, path::Path};
 
 const ROOT: &str = "proto";
 /// The directory of each package, with the codec for its messages.
-const PACKAGES: [(&str, &str); 7] = [
+const PACKAGES: [(&str, &str); 8] = [
     ("weir/admin/v1", "tonic_prost::ProstCodec"),
     (
         "weir/coordination/v1",
@@ -13,6 +13,7 @@ const PACKAGES: [(&str, &str); 7] = [
     ("weir/gate/v1", "tonic_prost::ProstCodec"),
     ("weir/locks/v1", "tonic_prost::ProstCodec"),
     ("weir/partitions/v1", "tonic_prost::ProstCodec"),
+    ("weir/regions/v1", "tonic_prost::ProstCodec"),
     ("weir/registration/v1", "tonic_prost::ProstCodec"),
     ("weir/tallies/v1", "tonic_prost::ProstCodec"),
 ];

@@ -32,6 +32,7 @@ pub mod rows;
 pub mod shared;
 pub mod time;
 pub mod usage;
+pub mod world;
 
 pub use amount::{Amount, Scale, Units, UnitsPerSecond};
 pub use document::PolicyDocument;

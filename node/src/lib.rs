@@ -22,3 +22,4 @@ pub mod start;
 #[cfg(feature = "otlp")]
 mod traces;
 pub mod version;
+pub mod world;

@@ -61,6 +61,14 @@ pub enum WireError {
         /// The field.
         field: &'static str,
     },
+    /// A value has not the form that its field requires.
+    #[error("{field} is invalid, expected {expected}")]
+    Invalid {
+        /// The field.
+        field: &'static str,
+        /// The form.
+        expected: &'static str,
+    },
     /// A list contains a limit twice.
     #[error("{field} names limit {limit:016x} twice, expected each limit once")]
     Repeated {

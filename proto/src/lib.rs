@@ -15,6 +15,7 @@ pub mod import;
 pub mod locks;
 mod overrides;
 pub mod partitions;
+pub mod regions;
 pub mod registration;
 mod rows;
 mod socket;

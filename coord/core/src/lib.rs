@@ -32,3 +32,4 @@ pub mod timing;
 pub mod trial;
 mod usual;
 pub mod voters;
+pub mod world;

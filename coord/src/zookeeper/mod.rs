@@ -83,7 +83,7 @@ pub use plain_session::PlainSession;
 pub use policy::{HISTORY_MAX, NO_LIMITS, PolicyEntry, PolicyError, Publication, RECORD_BYTES_MAX};
 pub use requests::{
     Experiments, InForce, KeySet, Registration, RequestsState, RequestsStore, Revision,
-    StoredRequests,
+    StoredRequests, StoredWorld, WorldStore,
 };
 pub use roster::RosterError;
 pub use settings::{

@@ -34,6 +34,8 @@ pub(super) const POLICY_SKIPPED: &str = "/policy/skipped";
 pub(super) const REQUESTS: &str = "/requests";
 pub(super) const ROSTER: &str = "/roster";
 pub(super) const TERM: &str = "/term";
+/// The state of the fleet in a world. Created by the first regions file.
+pub(super) const WORLD: &str = "/world";
 
 /// Start of a policy document's name. The sequence number follows.
 pub(super) const DOCUMENT: &str = "v_";

@@ -32,6 +32,7 @@ mod traffic_history;
 mod traffic_replies;
 mod unmatched;
 mod view;
+mod world;
 
 use std::time::{Duration, Instant};
 
@@ -71,6 +72,7 @@ use crate::{
     requests::LocalCopy,
     rpc::{DaemonRequest, Leader, Reply},
     serve::gate::Leases,
+    world::World,
 };
 use bans::BanWriter;
 use clock::{CLOCK_CHECK_PERIOD, HostClock};
@@ -428,6 +430,7 @@ impl Daemon {
             experiments.tick(leader, self.enforcement.policy());
         }
         self.share_surroundings();
+        self.follow_world();
         self.follow_roster_changes();
         if let Some(mut report) = self.enforcement.report() {
             if let FromNode::Report(report) = &mut report {
@@ -660,8 +663,9 @@ impl Daemon {
                         .map(Judging::local)
                         .unwrap_or_default(),
                 );
-                tokio::task::spawn_blocking(|| {
-                    let _ = reply_to.send(snapshot.text());
+                let of_world = self.world().map(World::metrics).unwrap_or_default();
+                tokio::task::spawn_blocking(move || {
+                    let _ = reply_to.send(snapshot.text() + &of_world);
                 });
             }
         }

@@ -19,6 +19,7 @@ use weir_model::{
 };
 
 use super::saved::{Saved, SavedFile};
+use crate::world::World;
 
 /// A version of the document, with its meaning.
 #[derive(Debug)]
@@ -50,7 +51,7 @@ pub fn services_of(document: &Option<Arc<RequestsDocument>>) -> &[Service] {
 #[derive(Clone, Debug)]
 pub struct LocalCopy {
     pub(super) store: RequestsStore,
-    fleet: Arc<str>,
+    world: World,
     /// The text in force, which this version of Weir may be unable to read.
     pub(super) texts: Latest<StoredRequests>,
     /// Receives a value after each read of the text from ZooKeeper.
@@ -67,10 +68,10 @@ pub struct LocalCopy {
 }
 
 impl LocalCopy {
-    /// Reads the copy of `fleet` in the state directory, and follows the store from there.
+    /// Reads this fleet's copy in the state directory, and follows the store from there.
     #[must_use]
-    pub fn start(store: RequestsStore, state_dir: &Path, fleet: &str) -> Self {
-        let file = SavedFile::new(state_dir, fleet);
+    pub fn start(store: RequestsStore, state_dir: &Path, world: World) -> Self {
+        let file = SavedFile::new(state_dir, world.name());
         let saved = file.read();
         let (text_sender, texts) =
             watch::channel(saved.as_ref().map(|saved| saved.document.clone()));
@@ -87,7 +88,7 @@ impl LocalCopy {
         let copy = Self {
             is_unreadable,
             store: store.clone(),
-            fleet: fleet.into(),
+            world,
             texts: texts.clone(),
             trials: trials.clone(),
             document,
@@ -132,9 +133,10 @@ impl LocalCopy {
         (version, *self.is_unreadable.borrow())
     }
 
-    /// Returns true if this host has a document, a key or an override.
+    /// Returns true if this host has a document, a key, an override or the record of a world.
     pub(crate) fn has_any(&self) -> bool {
         self.texts.borrow().is_some()
+            || self.world.stored().state.is_some()
             || self.known_keys().all().next().is_some()
             || self.overrides.borrow().count() > 0
     }
@@ -142,7 +144,12 @@ impl LocalCopy {
     /// Returns the name of the fleet.
     #[must_use]
     pub fn fleet(&self) -> &str {
-        &self.fleet
+        self.world.name()
+    }
+
+    /// Returns the place of the fleet in a world.
+    pub(crate) const fn world(&self) -> &World {
+        &self.world
     }
 
     /// Returns the store that the copy follows.

@@ -57,6 +57,7 @@ use crate::{
         traffic,
     },
     version::Commit,
+    world::World,
 };
 
 /// The kernel's id of this boot.
@@ -289,6 +290,8 @@ async fn run(
     };
     durable::remove_leftovers(&config.state_dir);
     let store = session.as_ref().map(|(zookeeper, _)| zookeeper.requests());
+    let world = (store.clone())
+        .map(|store| World::start(store, &config.state_dir, &config.fleet, security.clone()));
     let host = BanHost {
         fleet: &config.fleet,
         name: &config.node.name,
@@ -300,7 +303,9 @@ async fn run(
         held.clear();
     }
     let bans = Bans::start(host, store.clone(), inherited).await;
-    let copy = store.map(|store| LocalCopy::start(store, &config.state_dir, &config.fleet));
+    let copy = store
+        .zip(world)
+        .map(|(store, world)| LocalCopy::start(store, &config.state_dir, world));
     let relay = GateRelay::default();
     let recorder = Recorder::default();
     tokio::spawn(traffic::record(

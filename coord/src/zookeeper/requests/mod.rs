@@ -19,6 +19,7 @@ mod results;
 mod revision;
 mod store;
 mod trial;
+mod world;
 
 pub use documents::{RequestsState, StoredRequests};
 pub use experiments::{Experiments, InForce};
@@ -27,6 +28,7 @@ pub use registrations::Registration;
 
 pub use revision::Revision;
 pub use store::RequestsStore;
+pub use world::{StoredWorld, WorldStore};
 
 pub(super) use copies::Copies;
 pub(super) use keys::time_of_keys;

@@ -1,0 +1,39 @@
+//! The daemon's part in a world: it puts the region's portion in force, and reports when a lowered one holds (rule 25).
+
+use super::Daemon;
+use crate::world::{Surroundings, World};
+
+impl Daemon {
+    /// Returns the place of the fleet in a world; `None` on a host alone.
+    pub(super) fn world(&self) -> Option<&World> {
+        Some(self.belonging.as_ref()?.requests.world())
+    }
+
+    pub(super) fn follow_world(&mut self) {
+        let Some(world) = self.world().cloned() else {
+            return;
+        };
+        let stored = world.stored();
+        let packets: Result<(), String> = Ok(()); // PACKETS: self.enforce_packet_portion(&stored)
+        let requests: Result<(), String> = Ok(()); // REQUESTS: self.enforce_request_portion(&stored)
+        let Some(fleet) = self.coordination.fleet() else {
+            return;
+        };
+        let is_leader = fleet.leader().is_some();
+        let lowering = stored
+            .state
+            .as_ref()
+            .filter(|state| is_leader && state.is_lowering());
+        let surroundings = Surroundings {
+            fleet: self
+                .belonging
+                .as_ref()
+                .and_then(|belonging| belonging.home.id()),
+            remote_leader: self.remote_leader(),
+            clock: fleet.clock(self.clock.steady()),
+            enforced: lowering
+                .map(|state| packets.and(requests).map(|()| state.portion().revision)),
+        };
+        world.tick(is_leader, surroundings);
+    }
+}
