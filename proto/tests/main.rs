@@ -4,4 +4,5 @@
 
 mod coordination;
 mod partitions;
+mod regions;
 mod stream;

@@ -21,7 +21,9 @@ mod room;
 mod schema;
 mod server;
 mod shop;
+mod uplinks;
 mod wait;
+mod world;
 mod znodes;
 
 use std::{error::Error, thread, time::Duration};
@@ -44,6 +46,7 @@ pub use schema::Schema;
 pub use server::{Options, ZooKeeperServer, free_port};
 pub use shop::Shop;
 pub use wait::{DEADLINE, until, until_within, wait_until, wait_within};
+pub use world::World;
 pub use znodes::{Registration, Znodes};
 
 /// A session timeout that suffices for the first answer of a new server on a busy machine.

@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use crate::{Process, free_port, http, program, read, wait_until};
 
-/// A member of the fleet `test`. A failed test prints its log.
+/// A member of the fleet `test`, or of a region. A failed test prints its log.
 #[derive(Debug)]
 pub struct Node {
     process: Option<Process>,
@@ -23,6 +23,8 @@ pub struct Node {
     pub id: Uuid,
     /// The port for metrics and the console.
     pub http: SocketAddr,
+    /// The port for other nodes.
+    pub grpc: SocketAddr,
 }
 
 impl Node {
@@ -51,15 +53,26 @@ impl Node {
     /// Starts a node with these tables at the end of its node file. Keys before the first table belong to `[http]`.
     #[must_use]
     pub fn start(zookeeper: &str, name: &str, tables: &str) -> Self {
+        Self::start_in("test", Uuid::new_v4(), zookeeper, name, tables)
+    }
+
+    /// Does the same in a fleet with another name.
+    pub(crate) fn start_in(
+        fleet: &str,
+        id: Uuid,
+        zookeeper: &str,
+        name: &str,
+        tables: &str,
+    ) -> Self {
         let directory = TempDir::with_prefix("weir-node-").expect("a directory");
         // A daemon that root starts continues as another user.
         let open = fs::Permissions::from_mode(0o755);
         fs::set_permissions(&directory, open).expect("a directory");
         let address = || SocketAddr::from((Ipv4Addr::LOCALHOST, free_port().expect("a port")));
-        let (grpc, http, id) = (address(), address(), Uuid::new_v4());
+        let (grpc, http) = (address(), address());
         let here = directory.path().display();
         let text = format!(
-            "fleet = \"test\"\ninterfaces = []\nstate_dir = \"{here}/state\"\n\
+            "fleet = \"{fleet}\"\ninterfaces = []\nstate_dir = \"{here}/state\"\n\
              [node]\nid = \"{id}\"\nname = \"{name}\"\n[admin]\nsocket = \"{here}/node.sock\"\n\
              [zookeeper]\nservers = \"{zookeeper}\"\n\
              [grpc]\nlisten = \"{grpc}\"\nadvertise = \"{grpc}\"\n[http]\nlisten = \"{http}\"\n{tables}"
@@ -68,6 +81,7 @@ impl Node {
             directory,
             id,
             http,
+            grpc,
             process: None,
         };
         fs::write(node.path("node.toml"), text).expect("a node file");

@@ -36,7 +36,13 @@ const DISPLACEMENT_NOTICE: Duration = Duration::from_secs(1);
 /// The time after which another host continues a displacement.
 const DISPLACEMENT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The directories that exist only in a fleet with documents.
-const DOCUMENTS: [&str; 4] = [path::REQUESTS, path::API_KEYS, path::BANS, path::CUSTOMERS];
+const DOCUMENTS: [&str; 5] = [
+    path::REQUESTS,
+    path::API_KEYS,
+    path::BANS,
+    path::CUSTOMERS,
+    path::WORLD,
+];
 
 /// The `identity` znode with its version. The record is `None` if it is malformed.
 type Stored = Option<(Option<IdentityRecord>, i32)>;
@@ -313,6 +319,17 @@ async fn displace(
 }
 
 impl RequestsStore {
+    /// Returns the identity of the fleet in ZooKeeper, if it has one.
+    ///
+    /// # Errors
+    ///
+    /// If it cannot be read.
+    pub async fn identity(&self) -> Result<Option<FleetId>, PolicyError> {
+        let read = |client: Client| async move { read(&client).await };
+        let stored = self.access().read_latest(read).await.map_err(unread)?;
+        Ok(stored.and_then(|(record, _)| Some(record?.id)))
+    }
+
     /// Gives a fleet without files and keys the identity in a backup, so that the hosts of the earlier fleet can return.
     ///
     /// # Errors

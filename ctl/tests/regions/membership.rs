@@ -1,0 +1,172 @@
+//! Regions files: founding, joining, changing and leaving a world.
+
+use std::fs;
+
+use weir_testkit::{Node, Ran, World, Znodes, wait_until};
+
+fn limits(rate: u32) -> String {
+    format!(
+        "version = 2\n[[limit]]\nname = \"web\"\nproto = \"tcp\"\nports = [443]\nrate = \"{rate} packets/s\"\n"
+    )
+}
+
+/// Returns the per cent that a region may use; `None` outside a world.
+fn held(world: &World, region: &str) -> Option<u32> {
+    let state = world.saved_state(region);
+    Some(
+        u128::from_str_radix(state["portion"]["places"].as_str()?, 16)
+            .unwrap()
+            .count_ones(),
+    )
+}
+
+fn wait_for_status(world: &World, region: &str, text: &str) {
+    wait_until(&format!("the status in {region} has {text:?}"), || {
+        world.weir(region, &["status"]).printed().contains(text)
+    });
+}
+
+#[test]
+fn a_fleet_joins_only_by_its_own_operator() {
+    let world = World::unjoined();
+    let file = world.file("us", &World::PORTIONS);
+    world
+        .apply("eu", &file, &[])
+        .fails_with("us belongs to no world");
+    let pair = world.file("us", &[("us", 50), ("eu", 50)]);
+    world
+        .apply("ap", &pair, &[])
+        .fails_with("does not name this fleet, ap");
+    let plain = Node::start(&world.zookeeper.connect_string(), "plain", "");
+    plain.wait_until_ready();
+    fs::write(
+        plain.path("regions.toml"),
+        file.replace("\"us\"", "\"test\""),
+    )
+    .unwrap();
+    Ran::of(plain.weir(&["apply"]).arg(plain.path("regions.toml")))
+        .fails_with("`[grpc] tls` is off");
+
+    // The first file may be corrected until another region has joined.
+    world.apply("us", &pair, &[]).text();
+    world
+        .apply("us", &file, &[])
+        .expect(0, &["us becomes the source of the world, with 40 %"]);
+    wait_for_status(&world, "us", "not joined");
+    assert_eq!([held(&world, "eu"), held(&world, "ap")], [None, None]);
+
+    world
+        .apply("eu", &pair, &[])
+        .fails_with("the portion of eu changes from 35 % to 50 %");
+    world.apply("us", &limits(9_000), &[]).text();
+    world.apply("eu", &limits(7_000), &[]).text();
+    world
+        .apply("eu", &file, &[])
+        .expect(1, &["limits file", "--force"]);
+    assert_eq!(held(&world, "eu"), None);
+    world.apply("eu", &file, &["--force"]).text();
+    world.apply("ap", &file, &[]).text();
+    world.wait_until_settled();
+    assert_eq!(
+        World::PORTIONS.map(|(region, _)| held(&world, region)),
+        [40, 35, 25].map(Some)
+    );
+
+    let wrong = file.replace(
+        &world.address("ap").to_string(),
+        &world.node("eu").grpc.to_string(),
+    );
+    world.apply("us", &wrong, &[]);
+    wait_for_status(&world, "us", "belongs to eu, expected ap");
+    world.apply("ap", &file, &[]).text();
+    world.wait_until_settled();
+}
+
+#[test]
+fn portions_change_and_a_region_leaves() {
+    let mut world = World::start();
+    world.add_node("eu");
+    let shifted = world.file("us", &[("us", 20), ("eu", 35), ("ap", 45)]);
+    world.cut("eu");
+    world
+        .apply("ap", &shifted, &[])
+        .expect(1, &["eu is unreachable", "--powered-off eu"]);
+    world.heal("eu");
+    world
+        .apply("ap", &shifted, &["--powered-off", "eu"])
+        .fails_with("eu still responds");
+    world
+        .apply("ap", &shifted, &[])
+        .expect(0, &["from 25 % to 45 %", "next window"]);
+    world.wait_until_settled();
+    assert_eq!([held(&world, "us"), held(&world, "ap")], [20, 45].map(Some));
+
+    let znodes = Znodes::below(&world.zookeeper.connect_string(), "/weir/ap");
+    world.node_mut("ap").kill();
+    znodes.delete(&["/world"]);
+    world.node_mut("ap").restart();
+    wait_until("the record is stored again", || {
+        znodes.read("/world").is_some()
+    });
+    world.wait_until_settled();
+
+    let pair = world.file("us", &[("us", 50), ("eu", 50)]);
+    world
+        .apply("ap", &pair, &[])
+        .fails_with("apply the file in another one");
+    world.apply("eu", &pair, &[]).expect(0, &["ap is removed"]);
+    world.wait_until_settled();
+    wait_until("the removed region has no portion", || {
+        held(&world, "ap") == Some(0)
+    });
+    world.apply("ap", &pair, &[]).fails_with("--force");
+    world
+        .apply("ap", &pair, &["--force"])
+        .expect(0, &["act like \"fleet\""]);
+    wait_until("it is outside the world", || held(&world, "ap").is_none());
+
+    world.apply("us", &shifted, &[]).expect(0, &["ap is added"]);
+    assert_eq!(held(&world, "ap"), None);
+    world.apply("ap", &shifted, &[]).expect(0, &["next window"]);
+    world.wait_until_settled();
+}
+
+#[test]
+fn lost_regions_are_replaced_only_when_powered_off() {
+    let mut world = World::start();
+    let file = world.file("us", &World::PORTIONS);
+    world.apply("us", &limits(9_000), &[]).text();
+    world.rebuild("ap");
+    world
+        .apply("ap", &file, &[])
+        .fails_with("another fleet has joined as ap");
+    wait_for_status(&world, "us", "--powered-off ap");
+    world.apply("ap", &file, &["--powered-off", "ap"]).text();
+    world.wait_until_settled();
+
+    world.rebuild("us");
+    world
+        .apply("us", &file, &[])
+        .fails_with("another fleet has joined as us");
+    world
+        .apply("us", &file, &["--powered-off", "us"])
+        .expect(1, &["limits file", "--force"]);
+    let moved = world.file("eu", &World::PORTIONS);
+    world
+        .apply("eu", &moved, &[])
+        .fails_with("--powered-off us");
+    world
+        .apply("ap", &moved, &["--powered-off", "us"])
+        .fails_with("in that new source");
+    world
+        .apply("eu", &moved, &["--powered-off", "us"])
+        .expect(0, &["from us to eu"]);
+    world.apply("us", &moved, &[]).text();
+    world.wait_until_settled();
+    world.apply("ap", &limits(5_000), &[]).text();
+
+    // A source that runs hands over by itself.
+    world.apply("ap", &file, &[]).expect(0, &["from eu to us"]);
+    world.wait_until_settled();
+    world.apply("eu", &limits(6_000), &[]).text();
+}

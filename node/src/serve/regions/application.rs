@@ -1,0 +1,226 @@
+//! One `weir apply` of a regions file: the choice between joining, changing and leaving, and their common checks.
+
+use std::time::Duration;
+
+use tokio::time::timeout;
+use tonic::Status;
+use weir_coord::zookeeper::StoredWorld;
+use weir_coord_core::world::RegionState;
+use weir_language::regions;
+use weir_model::{
+    FleetId,
+    world::{RegionsFile, WorldNews, WorldRecord},
+};
+use weir_proto::{WireError, regions::v1};
+use weir_system::in_background;
+
+use crate::{
+    requests::{LocalCopy, status},
+    world::World,
+};
+
+/// Time for which a command waits until all regions have confirmed its record. They go on without it.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(super) type Applied = Result<v1::ApplyRegionsReply, Status>;
+
+/// A checked request.
+pub(super) struct Application<'a> {
+    pub(super) copy: &'a LocalCopy,
+    pub(super) world: &'a World,
+    /// The identity of this fleet.
+    pub(super) fleet: FleetId,
+    pub(super) file: RegionsFile,
+    pub(super) request: v1::ApplyRegionsRequest,
+}
+
+impl<'a> Application<'a> {
+    pub(super) async fn new(
+        copy: &'a LocalCopy,
+        request: v1::ApplyRegionsRequest,
+    ) -> Result<Self, Status> {
+        let world = copy.world();
+        let file = parse(request.document.clone()).await?;
+        let fleet = world.surroundings().fleet;
+        let fleet = fleet.ok_or_else(|| {
+            Status::unavailable("this node has not reached its fleet's ZooKeeper")
+        })?;
+        Ok(Self {
+            copy,
+            world,
+            fleet,
+            file,
+            request,
+        })
+    }
+
+    pub(super) async fn run(self) -> Applied {
+        let name = self.world.name();
+        let stored = self.world.store().latest().await.map_err(status)?;
+        if self.file.region(name).is_none() {
+            return self.leave(stored.state.as_ref()).await;
+        }
+        if !self.world.security().is_authenticated() {
+            return Err(Status::failed_precondition(
+                "`[grpc] tls` is off, but links between regions need it; give all nodes of the world certificates of one CA",
+            ));
+        }
+        let member = stored
+            .state
+            .as_ref()
+            .filter(|state| state.record().region_of(self.fleet).is_some());
+        let reply = match member {
+            Some(state) if !self.begins_anew(state.record()) => self.change(state).await?,
+            _ if self.file.source == name => self.found().await?,
+            _ => self.join().await?,
+        };
+        if !reply.changes.is_empty() {
+            self.wait_for_confirmations(reply.serial).await;
+        }
+        Ok(reply)
+    }
+
+    /// Returns true if the command replaces a first record that no other fleet has joined, and so cannot confirm.
+    fn begins_anew(&self, record: &WorldRecord) -> bool {
+        let is_unused = record.regions.iter().all(|region| {
+            region.founding_places == region.places
+                && region.fleet.is_none_or(|fleet| fleet == self.fleet)
+        });
+        let differs = record.source != self.file.source || !record.has_portions_of(&self.file);
+        is_unused && (differs || self.is_powered_off(self.world.name()))
+    }
+
+    /// Returns true if the operator has declared the fleet of this region gone for good.
+    pub(super) fn is_powered_off(&self, name: &str) -> bool {
+        self.request.powered_off.iter().any(|gone| gone == name)
+    }
+
+    /// Returns the warnings for limits that are small for these portions, or an error if one cannot work.
+    pub(super) async fn check_limits(&self, record: &WorldRecord) -> Result<Vec<String>, Status> {
+        let documents = self.copy.store().in_force().await.map_err(status)?;
+        let members = record.regions.clone();
+        let fit = in_background(move || {
+            let parts = Vec::from_iter(
+                members
+                    .iter()
+                    .map(|region| (region.name.as_str(), region.places)),
+            );
+            regions::fit(&parts, &documents.limits, &documents.requests.text)
+        })
+        .await;
+        match fit.errors.is_empty() {
+            true => Ok(fit.warnings),
+            false => Err(Status::failed_precondition(fit.errors.join("\n"))),
+        }
+    }
+
+    /// Returns a warning if the source of the file will replace data of a region, or an error without `--force`.
+    pub(super) fn check_losses(
+        &self,
+        region: &str,
+        replaced: &[String],
+    ) -> Result<Option<String>, Status> {
+        let loss = format!(
+            "{region} has other data than the source {}, which replaces them: {}",
+            self.file.source,
+            replaced.join(", ")
+        );
+        match replaced {
+            [] => Ok(None),
+            _ if self.request.force => Ok(Some(loss)),
+            _ if self.request.dry_run => Ok(Some(format!("{loss}; that needs --force"))),
+            _ => Err(Status::failed_precondition(format!(
+                "{loss}; nothing was changed. Bring them to {} first, or apply with --force",
+                self.file.source
+            ))),
+        }
+    }
+
+    /// Waits for a while until the fleets of the record with this number have confirmed it.
+    pub(super) async fn wait_for_confirmations(&self, serial: u64) {
+        let is_confirmed = |news: &WorldNews| {
+            let all = news.record.regions.iter().chain(news.former.values());
+            let mut fleets = all.filter_map(|region| region.fleet);
+            news.record.serial >= serial
+                && fleets.all(|fleet| news.confirmations.contains_key(&fleet))
+        };
+        if !self.request.dry_run {
+            let mut copy = self.world.store().copy();
+            let confirmed = copy.wait_for(|stored| {
+                stored
+                    .state
+                    .as_ref()
+                    .is_none_or(|state| is_confirmed(state.news()))
+            });
+            let _ = timeout(CONFIRMATION_TIMEOUT, confirmed).await;
+        }
+    }
+}
+
+/// Checks a regions file in another thread, since a large one would delay the daemon's tick.
+pub(super) async fn parse(text: String) -> Result<RegionsFile, Status> {
+    let checked = in_background(move || regions::check(&text).into_result()).await;
+    checked.map_err(|problems| {
+        Status::invalid_argument(
+            Vec::from_iter(problems.iter().map(ToString::to_string)).join("\n"),
+        )
+    })
+}
+
+/// Returns the latest state of a fleet that has to be in a world.
+pub(super) async fn latest_state(world: &World) -> Result<RegionState, Status> {
+    let stored = world.store().latest().await.map_err(status)?;
+    stored.state.clone().ok_or_else(|| {
+        Status::failed_precondition(format!(
+            "{} belongs to no world; apply the regions file there first",
+            world.name()
+        ))
+    })
+}
+
+/// Stores a record in place of the one of which it was made. Returns `None` if another one came first.
+pub(super) async fn store_record(
+    world: &World,
+    before: &WorldRecord,
+    after: WorldRecord,
+) -> Result<Option<WorldNews>, Status> {
+    let news = WorldNews::from(after);
+    let replace = |stored: &StoredWorld| {
+        let mut state = stored.state.clone()?;
+        if state.record() == before {
+            state.receive(&news, world.now_ms());
+        }
+        Some(state)
+    };
+    let stored = world.store().change(replace).await.map_err(status)?;
+    let state = stored
+        .state
+        .as_ref()
+        .filter(|state| *state.record() == news.record);
+    Ok(state.map(|state| state.news().clone()))
+}
+
+/// Returns the error for a message of another region that has failed its check.
+pub(super) fn malformed(error: WireError) -> Status {
+    Status::invalid_argument(format!("a malformed message between regions: {error}"))
+}
+
+/// Returns the error for a record that has changed during a command.
+pub(super) fn conflict() -> Status {
+    Status::unavailable("another change of the regions came first")
+}
+
+/// Returns the error for `--powered-off` with a fleet that runs.
+pub(super) fn still_running(name: &str) -> Status {
+    Status::failed_precondition(format!(
+        "{name} still responds, so it is not powered off; stop its hosts first, or leave out --powered-off"
+    ))
+}
+
+/// Returns the warning for a region that gets places of other regions.
+pub(super) fn late_portion(name: &str) -> String {
+    format!(
+        "{name} gets its added portion when all regions have confirmed. It has no added tokens of a worldwide quota until \
+         the next window begins, and none of a rate until its burst could have refilled twice"
+    )
+}

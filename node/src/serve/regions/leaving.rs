@@ -1,0 +1,74 @@
+//! A regions file that does not name this fleet. With `--force`, the fleet drops its record.
+
+use tonic::{Code, Status};
+use weir_coord_core::world::RegionState;
+use weir_model::world::WorldNews;
+use weir_proto::regions::v1;
+
+use super::application::{Application, Applied};
+use crate::requests::status;
+
+impl Application<'_> {
+    /// Leaves the world in order if that can be reached, and else without it.
+    pub(super) async fn leave(&self, state: Option<&RegionState>) -> Applied {
+        let name = self.world.name();
+        let Some(state) = state.filter(|_| self.request.force) else {
+            return Err(self.unnamed(state));
+        };
+        let mut reply = v1::ApplyRegionsReply::default();
+        let source = state.record().region(&self.file.source);
+        if state.own().is_some() && source.is_some_and(|source| source.fleet.is_some()) {
+            match self.change(state).await {
+                Ok(changed) => reply = changed,
+                Err(error) if error.code() == Code::Unavailable => {}
+                Err(error) => return Err(error),
+            }
+        }
+        if !self.request.dry_run {
+            self.wait_for_confirmations(reply.serial).await;
+            if !self.is_released(state).await {
+                reply.warnings.push(format!(
+                    "the other regions may still count on {name}; apply a regions file there with `--powered-off {name}`"
+                ));
+            }
+            self.world.store().change(|_| None).await.map_err(status)?;
+        }
+        reply
+            .changes
+            .push(format!("{name} leaves the world, and keeps its documents"));
+        reply.warnings.push(format!(
+            "limits with `scope = \"world\"` now act like \"fleet\" in {name}: it admits the whole of each, beside what the \
+             other regions admit"
+        ));
+        Ok(v1::ApplyRegionsReply { serial: 0, ..reply })
+    }
+
+    /// Returns true if another region has a record without this fleet, and does not wait for its confirmation.
+    async fn is_released(&self, state: &RegionState) -> bool {
+        let releases = |news: &WorldNews| {
+            news.record.region_of(self.fleet).is_none()
+                && (!news.former.contains_key(&self.fleet)
+                    || news.confirmations.contains_key(&self.fleet))
+        };
+        let others = Vec::from_iter(state.others().cloned());
+        let contacts = self.world.reach_all(others).await;
+        contacts
+            .into_values()
+            .filter_map(|contact| contact.ok()?.world)
+            .any(|(_, news)| releases(&news))
+    }
+
+    fn unnamed(&self, state: Option<&RegionState>) -> Status {
+        let advice = match state.map(RegionState::own) {
+            None => "the `name` of a region is the `fleet` of its node files",
+            Some(Some(_)) => "to remove this region, apply the file in another one",
+            Some(None) => {
+                "it has no portion now. With --force it leaves for good, and admits the whole of each worldwide limit"
+            }
+        };
+        Status::failed_precondition(format!(
+            "the file does not name this fleet, {}; {advice}",
+            self.world.name()
+        ))
+    }
+}
