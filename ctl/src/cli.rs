@@ -16,6 +16,7 @@ use std::{ffi::OsString, path::PathBuf, time::Duration};
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use weir_language::quantity;
+use weir_model::world::{MAX_NAME_BYTES, is_region_name};
 
 pub(crate) use self::{
     backup::{Backup, Restore},
@@ -69,6 +70,9 @@ pub(crate) struct Cli {
     pub(crate) address: Address,
     #[command(flatten)]
     pub(crate) certificates: Certificates,
+    /// Run the command in this region of the node's world.
+    #[arg(long, global = true, help_heading = GLOBAL, value_parser = region_name, value_name = "NAME")]
+    pub(crate) region: Option<String>,
     /// Maximum time to wait for a response.
     #[arg(
         long,
@@ -83,6 +87,16 @@ pub(crate) struct Cli {
     pub(crate) json: bool,
     #[command(subcommand)]
     pub(crate) command: Command,
+}
+
+impl Cli {
+    /// Returns the start of a suggested command that runs in the same region as this one.
+    pub(crate) fn program(&self) -> String {
+        match &self.region {
+            Some(name) => format!("weir --region {name}"),
+            None => "weir".to_owned(),
+        }
+    }
 }
 
 /// Files for https://HOST:PORT.
@@ -106,9 +120,9 @@ pub(crate) enum Command {
                       The content shows the kind of the file. A node file needs weir-node on this host, a gate file \
                       weir-gate, and a descriptor file ratelimit.")]
     Check {
-        /// The file; - for standard input.
-        #[arg(value_name = "FILE")]
-        file: Source,
+        /// The files; - for standard input. With a regions file, worldwide limits are checked against its portions.
+        #[arg(value_name = "FILE", required = true)]
+        files: Vec<Source>,
         /// Check the arms of an experiment against the flags, routes and limits of this requests file.
         #[arg(long, value_name = "FILE")]
         requests: Option<Source>,
@@ -123,11 +137,12 @@ pub(crate) enum Command {
         #[arg(value_name = "KIND", ignore_case = true)]
         kind: SchemaKind,
     },
-    /// Apply a packet limits file or a requests file to the whole fleet.
+    /// Apply a packet limits file or a requests file to the whole fleet, or a regions file.
     #[command(
         after_help = "Examples:\n  weir apply limits.toml --dry-run             show the changes only\n  \
                       weir apply limits.toml                       apply them\n  \
                       weir apply limits.toml --to 10%              try them on a tenth of the users\n  \
+                      weir apply limits.toml --region eu           try them in one region of a world\n  \
                       weir apply limits.toml --confirm-within 60s  apply them, and roll back\n  \
                       weir confirm                                 unless this follows in time"
     )]
@@ -293,14 +308,14 @@ pub(crate) enum Command {
 
 #[derive(Args, Debug)]
 pub(crate) struct File {
-    /// The packet limits file or requests file; - for standard input.
+    /// The packet limits file, requests file or regions file; - for standard input.
     #[arg(value_name = "FILE")]
     pub(crate) file: Source,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct Apply {
-    /// The packet limits file or requests file; - for standard input.
+    /// The packet limits file, requests file or regions file; - for standard input.
     #[arg(value_name = "FILE")]
     pub(crate) file: Source,
     /// Show the changes without making them.
@@ -312,6 +327,13 @@ pub(crate) struct Apply {
     /// Roll back unless `weir confirm` follows within this time, 1 s to 1 day.
     #[arg(long, value_parser = confirmation, value_name = "DURATION", conflicts_with = "dry_run")]
     pub(crate) confirm_within: Option<Duration>,
+    /// For a regions file: let the source's data replace this fleet's, or leave the world for good.
+    #[arg(long, conflicts_with = "to")]
+    pub(crate) force: bool,
+    /// For a regions file: the fleet of this region is gone for good. If it still runs, the world may exceed its limits.
+    /// Repeat the flag for several.
+    #[arg(long, value_parser = region_name, value_name = "NAME", conflicts_with = "to")]
+    pub(crate) powered_off: Vec<String>,
     #[command(flatten)]
     pub(crate) rollout: Rollout,
 }
@@ -339,6 +361,7 @@ impl Document {
 pub(crate) enum SchemaKind {
     Requests,
     Packets,
+    Regions,
     Gate,
     Node,
 }
@@ -691,6 +714,15 @@ fn file_name(text: &str) -> Result<String, String> {
     let is_name = (1..=63).contains(&text.len()) && text.bytes().all(is_allowed);
     if !is_name || text.starts_with('.') || text == "ca" {
         return Err("expected 1 to 63 letters, digits, -, _ and ., other than `ca`".to_owned());
+    }
+    Ok(text.to_owned())
+}
+
+fn region_name(text: &str) -> Result<String, String> {
+    if !is_region_name(text) {
+        return Err(format!(
+            "expected 1 to {MAX_NAME_BYTES} lower-case letters, digits and -"
+        ));
     }
     Ok(text.to_owned())
 }

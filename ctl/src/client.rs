@@ -1,5 +1,7 @@
 //! The connection to a daemon.
 
+mod channel;
+
 use std::{
     env,
     error::Error as StdError,
@@ -12,7 +14,7 @@ use std::{
 use thiserror::Error;
 use tonic::{
     Code, Status,
-    transport::{self, Channel, Endpoint},
+    transport::{self, Endpoint},
 };
 use weir_proto::{
     admin::{
@@ -24,7 +26,11 @@ use weir_proto::{
 };
 use weir_tls::{Credentials, Expected, Security, TlsError, TlsFiles, explain};
 
-use crate::{address::Address, cli::Certificates};
+pub(crate) use self::channel::Channel;
+use crate::{
+    address::Address,
+    cli::{Certificates, Cli},
+};
 
 /// Time limit for a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -112,31 +118,42 @@ pub(crate) enum ClientError {
     Other(String),
 }
 
-/// Connects to the daemon at an address. `timeout` applies to each request.
-pub(crate) async fn connect(
-    address: &Address,
-    certificates: &Certificates,
-    timeout: Duration,
-) -> Result<Client, ClientError> {
-    let channel = channel(address, certificates, timeout).await?;
-    Ok(AdminClient::new(channel).max_decoding_message_size(MAX_REPLY_BYTES))
+/// Connects to the daemon that the options name.
+pub(crate) async fn connect(cli: &Cli) -> Result<Client, ClientError> {
+    channel(cli, cli.timeout).await.map(admin_on)
 }
 
-/// Connects to the same daemon's service for requests files and API keys.
+/// Returns a client for a connection.
+pub(crate) fn admin_on(channel: Channel) -> Client {
+    AdminClient::new(channel).max_decoding_message_size(MAX_REPLY_BYTES)
+}
+
+/// Connects to the same daemon's service for requests files and API keys. `timeout` applies to each request.
 pub(crate) async fn connect_to_requests(
-    address: &Address,
-    certificates: &Certificates,
+    cli: &Cli,
     timeout: Duration,
 ) -> Result<RequestsClient<Channel>, ClientError> {
-    let channel = channel(address, certificates, timeout).await?;
+    let channel = channel(cli, timeout).await?;
     Ok(RequestsClient::new(channel).max_decoding_message_size(MAX_REPLY_BYTES))
 }
 
-/// Connects to the server at an address, for any of its services.
-pub(crate) async fn channel(
+/// Connects to the same daemon, for any of its services. Calls run in the region of `--region`.
+pub(crate) async fn channel(cli: &Cli, timeout: Duration) -> Result<Channel, ClientError> {
+    channel_at(
+        &cli.address,
+        &cli.certificates,
+        timeout,
+        cli.region.as_deref(),
+    )
+    .await
+}
+
+/// Connects to the server at an address.
+pub(crate) async fn channel_at(
     address: &Address,
     certificates: &Certificates,
     timeout: Duration,
+    region: Option<&str>,
 ) -> Result<Channel, ClientError> {
     let (url, security) = match address {
         Address::Socket(path) => (format!("unix:{}", path.display()), Security::Plain),
@@ -157,6 +174,7 @@ pub(crate) async fn channel(
         .timeout(timeout);
     weir_tls::connect(&endpoint, &security, Expected::AnyNode)
         .await
+        .map(|connection| Channel::new(connection, region))
         .map_err(|error| not_connected(address, &error).or_only_gate(address))
 }
 
@@ -164,7 +182,7 @@ pub(crate) async fn channel(
 pub(crate) async fn connect_to_locks(
     address: &Address,
     timeout: Duration,
-) -> Result<LocksClient<Channel>, ClientError> {
+) -> Result<LocksClient<transport::Channel>, ClientError> {
     connect_beside(address, socket_beside, timeout)
         .await
         .map(LocksClient::new)
@@ -175,7 +193,7 @@ pub(crate) async fn connect_beside(
     address: &Address,
     socket_beside: fn(&Path) -> PathBuf,
     timeout: Duration,
-) -> Result<Channel, ClientError> {
+) -> Result<transport::Channel, ClientError> {
     let Address::Socket(path) = address else {
         return Err(ClientError::NotLocal(address.clone()));
     };

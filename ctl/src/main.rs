@@ -14,6 +14,7 @@ mod daemons;
 mod log_time;
 mod number;
 mod records_file;
+mod regions;
 mod replay;
 mod sheet;
 mod source;

@@ -16,14 +16,15 @@ use weir_model::{
 use weir_proto::{
     admin::v1,
     gate::v1::{FilesQuestion, gate_question::Kind},
+    regions::v1::ApplyRegionsRequest,
 };
 
 use super::{
     WRONG_USAGE, ask_requests,
+    changed::{Changed, subject_of},
     check::{read_list, verdict},
-    print_json,
     questions::reply_at,
-    with_client,
+    with_client, world,
 };
 use crate::{
     FAILED,
@@ -45,7 +46,12 @@ pub(super) fn run(cli: &Cli, arguments: &Apply) -> anyhow::Result<ExitCode> {
         confirm_within_ms: arguments.confirm_within.map(millis),
         author: author(),
     };
-    hand_over(cli, &arguments.file, request)
+    let of_regions = ApplyRegionsRequest {
+        force: arguments.force,
+        powered_off: arguments.powered_off.clone(),
+        ..ApplyRegionsRequest::default()
+    };
+    hand_over(cli, &arguments.file, request, of_regions)
 }
 
 /// Prints the changes that a file would make.
@@ -54,7 +60,7 @@ pub(super) fn diff(cli: &Cli, file: &Source) -> anyhow::Result<ExitCode> {
         dry_run: true,
         ..v1::ApplyRequest::default()
     };
-    hand_over(cli, file, request)
+    hand_over(cli, file, request, ApplyRegionsRequest::default())
 }
 
 /// Returns true if the daemon answers, and shares its limits with no other host.
@@ -66,7 +72,12 @@ fn is_alone(cli: &Cli) -> bool {
 }
 
 /// Checks a file locally, so that its problems are printed even without a daemon, and sends it.
-fn hand_over(cli: &Cli, file: &Source, request: v1::ApplyRequest) -> anyhow::Result<ExitCode> {
+fn hand_over(
+    cli: &Cli,
+    file: &Source,
+    request: v1::ApplyRequest,
+    of_regions: ApplyRegionsRequest,
+) -> anyhow::Result<ExitCode> {
     let document = match file.read(MAX_FLEET_BYTES) {
         Ok(document) => document,
         Err(error) => {
@@ -74,19 +85,38 @@ fn hand_over(cli: &Cli, file: &Source, request: v1::ApplyRequest) -> anyhow::Res
             return Ok(ExitCode::from(WRONG_USAGE));
         }
     };
-    if policy_kind(file, &document)? == FileKind::Requests {
-        return hand_over_requests(
-            cli,
-            file,
-            v1::ApplyRequest {
-                document,
-                ..request
-            },
-        );
+    let is_regions_file = FileKind::of(&document) == Some(FileKind::Regions);
+    if let Some(misuse) = world::misuse_of_apply(is_regions_file, &request, &of_regions) {
+        eprintln!("weir: {file}: {misuse}");
+        return Ok(ExitCode::from(WRONG_USAGE));
     }
+    if is_regions_file {
+        let request = ApplyRegionsRequest {
+            document,
+            dry_run: request.dry_run,
+            ..of_regions
+        };
+        return world::apply(cli, file, request);
+    }
+    let request = v1::ApplyRequest {
+        document,
+        ..request
+    };
+    match policy_kind(file, &request.document)? {
+        FileKind::Requests => hand_over_requests(cli, file, request),
+        _ => hand_over_packets(cli, file, request),
+    }
+}
+
+/// Checks a packet limits file locally, and sends its draft.
+fn hand_over_packets(
+    cli: &Cli,
+    file: &Source,
+    request: v1::ApplyRequest,
+) -> anyhow::Result<ExitCode> {
     // A host alone accepts more than a fleet, and needs no notes about members.
-    let mut draft = Scope::Fleet.draft(&document);
-    let alone = Scope::OneHost.draft(&document);
+    let mut draft = Scope::Fleet.draft(&request.document);
+    let alone = Scope::OneHost.draft(&request.document);
     let differs = alone.outcome.problems != draft.outcome.problems;
     if draft.outcome.value.is_none() || differs && is_alone(cli) {
         draft = alone;
@@ -123,6 +153,10 @@ fn hand_over(cli: &Cli, file: &Source, request: v1::ApplyRequest) -> anyhow::Res
 
 /// Returns the kind of a file that is to replace one of a fleet's two.
 pub(super) fn policy_kind(file: &Source, text: &str) -> anyhow::Result<FileKind> {
+    anyhow::ensure!(
+        FileKind::of(text) != Some(FileKind::Regions),
+        "{file}: a regions file cannot be tried on some users; leave out --to"
+    );
     let kind = file.kind_among(text, &[FileKind::Packets, FileKind::Requests])?;
     // A wrong unit in a packet limit must not remove all routes of a fleet.
     anyhow::ensure!(
@@ -182,12 +216,13 @@ pub(super) fn print_warnings(warnings: &[String]) {
 
 /// Prints the actual or possible changes.
 pub(super) fn print(cli: &Cli, document: Document, applied: &Applied) -> anyhow::Result<ExitCode> {
-    if cli.json {
-        print_json(applied)?;
-    } else {
-        print!("{}", summary(document, applied, output_has_colour()));
+    if !cli.json {
+        print!(
+            "{}",
+            summary(&cli.program(), document, applied, output_has_colour())
+        );
     }
-    Ok(ExitCode::SUCCESS)
+    Changed::new(cli, (!applied.dry_run).then_some(subject_of(document))).finish(|_| applied)
 }
 
 /// Prints the problems that only the fleet's daemons found, because their version is stricter.
@@ -203,7 +238,7 @@ fn refused(file: &Source, draft: &Draft, problems: &str) -> ExitCode {
     ExitCode::from(FAILED)
 }
 
-fn summary(document: Document, applied: &Applied, has_colour: bool) -> String {
+fn summary(program: &str, document: Document, applied: &Applied, has_colour: bool) -> String {
     let mut text = String::new();
     for change in &applied.changes {
         text += &described(document, change, |text, tone| {
@@ -213,8 +248,8 @@ fn summary(document: Document, applied: &Applied, has_colour: bool) -> String {
     let is_fleet = |change: &&Change| matches!(&change.entry, Entry::Limit(name) if name == FLEET);
     let settings = applied.changes.iter().filter(is_fleet).count();
     let (one, several, confirm) = match document {
-        Document::Packets => ("limit", "limits", "weir confirm"),
-        Document::Requests => ("entry", "entries", "weir confirm --document requests"),
+        Document::Packets => ("limit", "limits", "confirm"),
+        Document::Requests => ("entry", "entries", "confirm --document requests"),
     };
     let changes = match (applied.changes.len() - settings, settings) {
         (0, 0) => format!("no {one} changes"),
@@ -228,7 +263,7 @@ fn summary(document: Document, applied: &Applied, has_colour: bool) -> String {
         (true, _, _) => format!("{changes}; dry run: revision {version} stays in force\n"),
         (false, _, None) => format!("{changes}; revision {version} is in force\n"),
         (false, _, Some(within)) => format!(
-            "{changes}; revision {version} is in force for {}: `{confirm}` keeps it\n",
+            "{changes}; revision {version} is in force for {}: `{program} {confirm}` keeps it\n",
             span(within)
         ),
     };
@@ -336,7 +371,7 @@ mod tests {
 
     #[test]
     fn differences_have_the_same_text_with_and_without_colours() {
-        let coloured = summary(Document::Packets, &applied(), true);
+        let coloured = summary("weir", Document::Packets, &applied(), true);
         for part in [
             "\x1b[32m+ new\x1b[0m\n",
             "\x1b[1;31m- old\x1b[0m\n",
@@ -349,6 +384,6 @@ mod tests {
         for code in ["\x1b[32m", "\x1b[1;31m", "\x1b[33m", "\x1b[0m"] {
             plain = plain.replace(code, "");
         }
-        assert_eq!(plain, summary(Document::Packets, &applied(), false));
+        assert_eq!(plain, summary("weir", Document::Packets, &applied(), false));
     }
 }

@@ -4,7 +4,11 @@ use std::process::ExitCode;
 
 use weir_proto::admin::v1;
 
-use super::{ask, ask_requests, history, print_json};
+use super::{
+    ask, ask_requests,
+    changed::{Changed, subject_of},
+    history,
+};
 use crate::{
     author::author,
     cli::{Cli, Confirm, Document},
@@ -26,15 +30,13 @@ pub(super) fn run(cli: &Cli, arguments: &Confirm) -> anyhow::Result<ExitCode> {
     };
     let v1::ConfirmReply { version } =
         reply.map_err(|error| with_other_trial(cli, document, error))?;
-    if cli.json {
-        print_json(&Confirmed { version })?;
-    } else {
+    if !cli.json {
         println!("revision {version} stays in force");
     }
     if let Some(trial) = other_trial(cli, document) {
         eprintln!("weir: that was {}; {trial}", document.title());
     }
-    Ok(ExitCode::SUCCESS)
+    Changed::new(cli, Some(subject_of(document))).finish(|_| Confirmed { version })
 }
 
 fn with_other_trial(cli: &Cli, document: Document, error: anyhow::Error) -> anyhow::Error {
@@ -54,9 +56,10 @@ fn other_trial(cli: &Cli, document: Document) -> Option<String> {
     };
     let latest = history::latest(cli, other)?;
     Some(format!(
-        "revision {} of {} will be rolled back in {} unless `weir confirm --document {option}` keeps it",
+        "revision {} of {} will be rolled back in {} unless `{} confirm --document {option}` keeps it",
         latest.version,
         other.title(),
-        span(latest.confirm_within_ms?)
+        span(latest.confirm_within_ms?),
+        cli.program()
     ))
 }

@@ -9,7 +9,7 @@ use std::{fmt::Write as _, net::IpAddr, process::ExitCode};
 
 use weir_proto::admin::v1;
 
-use super::{print_json, with_client};
+use super::{print_json, with_client, world::WorldLimits};
 use crate::{
     cli::Cli,
     client::{Client, ClientError},
@@ -32,10 +32,12 @@ pub(super) fn run(cli: &Cli, source: IpAddr) -> anyhow::Result<ExitCode> {
         };
         Ok((explained, elsewhere))
     })?;
+    let world = WorldLimits::of_source(cli, &explained)?;
     if cli.json {
-        print_json(&explained)?;
+        print_json(&world.with(&explained))?;
     } else {
         print!("{}", page(&explained, output_has_colour()));
+        world.print();
         print!("{}", others(&explained, &elsewhere, cli));
     }
     Ok(ExitCode::SUCCESS)

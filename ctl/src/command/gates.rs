@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use tonic::transport::Channel;
 use weir_proto::{
     admin::v1::StatusReply,
     gate::v1::{FiguresQuestion, gate_question::Kind},
@@ -19,7 +18,7 @@ use super::{
 };
 use crate::{
     cli::Cli,
-    client::{ClientError, gate_without_node},
+    client::{Channel, ClientError, gate_without_node},
     number::short,
     table::{Align, Cell, Table, Tone, output_has_colour, printable},
     view::RouteRow,

@@ -26,9 +26,10 @@ pub(super) fn run(cli: &Cli, choice: &DocumentChoice) -> anyhow::Result<ExitCode
             && let Some(other) = latest(cli, Document::Requests)
         {
             println!(
-                "\nThese are the packet limits. The requests file got revision {} {}; `weir history --document requests` lists it.",
+                "\nThese are the packet limits. The requests file got revision {} {}; `{} history --document requests` lists it.",
                 other.version,
-                ago(other.stored_at_ms)
+                ago(other.stored_at_ms),
+                cli.program()
             );
         }
     }

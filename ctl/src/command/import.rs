@@ -1,14 +1,14 @@
 //! The steps that `weir key import` and `weir customer import` share.
 
-use std::fmt::Write as _;
+use std::{fmt::Write as _, process::ExitCode, time::Duration};
 
 use anyhow::{Context as _, anyhow, bail};
 use tokio::signal::unix::{SignalKind, signal};
 use tonic::Code;
 use weir_model::requests::ImportReport;
-use weir_proto::admin::v1;
+use weir_proto::{admin::v1, regions::v1::Subject};
 
-use super::{print_json, with_runtime};
+use super::{changed::Changed, with_runtime};
 use crate::{
     cli::{Cli, Import},
     client::{self, ClientError},
@@ -29,9 +29,10 @@ pub(super) fn run<T>(
     cli: &Cli,
     arguments: &Import,
     noun: &str,
+    subject: Option<Subject>,
     sheet: Sheet<T>,
     store: impl FnOnce(Vec<T>, bool) -> anyhow::Result<v1::ImportReply>,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<ExitCode> {
     let mut reply = v1::ImportReply::from(sheet.report);
     if sheet.entries.is_empty() {
         reply.warnings.push("the file has no rows".to_owned());
@@ -49,16 +50,31 @@ pub(super) fn run<T>(
     for warning in &reply.warnings {
         eprintln!("weir: warning: {}", printable(warning));
     }
-    if cli.json {
-        return print_json(&serde_json::json!({
-            "ok": true,
+    if !cli.json {
+        print_summary(arguments, noun, &reply)?;
+    }
+    let changed = Changed {
+        time_limit: time_limit(cli, sheet.lines.len()),
+        ..Changed::new(cli, subject.filter(|_| !arguments.dry_run))
+    };
+    changed.finish(|ok| {
+        serde_json::json!({
+            "ok": ok,
             "dry_run": arguments.dry_run,
             "added": reply.added,
             "replaced": reply.replaced,
             "unchanged": reply.unchanged,
             "warnings": reply.warnings,
-        }));
-    }
+        })
+    })
+}
+
+fn time_limit(cli: &Cli, entries: usize) -> Duration {
+    cli.timeout
+        .saturating_mul(1 + (entries / ENTRIES_PER_TIMEOUT) as u32)
+}
+
+fn print_summary(arguments: &Import, noun: &str, reply: &v1::ImportReply) -> anyhow::Result<()> {
     let verb = if arguments.dry_run {
         "would import"
     } else {
@@ -122,17 +138,14 @@ pub(super) fn refusal(problem: weir_language::Diagnostic) -> anyhow::Error {
 
 /// Sends a whole import to a node. An error says if a part may be stored.
 pub(super) fn send(cli: &Cli, request: v1::ImportRequest) -> anyhow::Result<v1::ImportReply> {
-    let timeout = cli
-        .timeout
-        .saturating_mul(1 + (request.entries() / ENTRIES_PER_TIMEOUT) as u32);
+    let timeout = time_limit(cli, request.entries());
     let if_unknown = if request.dry_run {
         UNCHANGED
     } else {
         INTERRUPTED
     };
     with_runtime(async {
-        let mut client =
-            client::connect_to_requests(&cli.address, &cli.certificates, timeout).await?;
+        let mut client = client::connect_to_requests(cli, timeout).await?;
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut terminate = signal(SignalKind::terminate())?;
         let status = tokio::select! {

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use weir_model::prefix::Prefix;
 use weir_proto::{admin::v1, gate::v1::FiguresQuestion};
 
-use super::{ask, gates::Gates, heavy_keys, print_json};
+use super::{ask, gates::Gates, heavy_keys, print_json, world::WorldLimits};
 use crate::{
     cli::{self, Cli},
     number::{about, allowed, for_each, short},
@@ -17,9 +17,10 @@ use crate::{
 pub(super) fn run(cli: &Cli, arguments: &cli::Limits) -> anyhow::Result<ExitCode> {
     let top = arguments.top.unwrap_or(0);
     let (reply, gates) = limits_and_gates(cli, top)?;
+    let world = WorldLimits::ask(cli, &reply, gates.figures())?;
     let limits = Limits::of(reply, top > 0);
     if cli.json {
-        print_json(&gates.beside(&limits))?;
+        print_json(&world.with(&gates.beside(&limits)))?;
         return Ok(ExitCode::SUCCESS);
     }
     if limits.limits.is_empty() && gates.has_limits() {
@@ -60,6 +61,7 @@ pub(super) fn run(cli: &Cli, arguments: &cli::Limits) -> anyhow::Result<ExitCode
         heavy_keys::print(gates.figures());
     }
     gates.print_error();
+    world.print();
     Ok(ExitCode::SUCCESS)
 }
 

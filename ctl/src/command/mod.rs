@@ -4,6 +4,7 @@ mod apply;
 mod backup;
 mod ban;
 mod cert;
+mod changed;
 mod check;
 mod child;
 mod confirm;
@@ -36,18 +37,19 @@ mod tail;
 mod top;
 mod usage;
 mod voters;
+mod world;
 
 use std::process::ExitCode;
 
 use anyhow::Context as _;
 use serde::Serialize;
-use tonic::{Response, Status, transport::Channel};
+use tonic::{Response, Status};
 use weir_model::names::printable_json;
 use weir_proto::admin::v1::{DocumentRequest, requests_client::RequestsClient};
 
 use crate::{
     cli::{Cli, Command, LimitsCommand},
-    client::{self, Client, ClientError},
+    client::{self, Channel, Client, ClientError},
 };
 
 /// Exit code for wrong usage, the same as clap's.
@@ -55,12 +57,16 @@ const WRONG_USAGE: u8 = 2;
 
 /// Runs the command.
 pub(crate) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
+    if let Some(misuse) = world::misuse_of_region(cli) {
+        eprintln!("weir: {misuse}");
+        return Ok(ExitCode::from(WRONG_USAGE));
+    }
     dispatch(cli).map_err(|error| standalone::with_remedy(cli, error))
 }
 
 fn dispatch(cli: &Cli) -> anyhow::Result<ExitCode> {
     match &cli.command {
-        Command::Check { file, requests } => check::run(file, requests.as_ref(), cli.json),
+        Command::Check { files, requests } => check::run(files, requests.as_ref(), cli.json),
         Command::Apply(arguments) => match arguments.rollout.partial_share() {
             Some(share) => reporting(cli, experiment::roll_out(cli, arguments, share)),
             None => apply::run(cli, arguments),
@@ -145,12 +151,10 @@ fn ask_requests<T>(
     request: impl AsyncFnOnce(RequestsClient<Channel>) -> Result<Response<T>, Status>,
 ) -> anyhow::Result<T> {
     with_runtime(async {
-        let client =
-            client::connect_to_requests(&cli.address, &cli.certificates, cli.timeout).await?;
-        Ok(request(client)
-            .await
-            .map_err(ClientError::from)?
-            .into_inner())
+        let client = client::connect_to_requests(cli, cli.timeout).await?;
+        let reply = request(client).await.map_err(ClientError::from)?;
+        world::warn_of_missing_source(&reply);
+        Ok(reply.into_inner())
     })
 }
 
@@ -172,9 +176,7 @@ fn with_client<T>(
     cli: &Cli,
     conversation: impl AsyncFnOnce(Client) -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
-    with_runtime(async {
-        conversation(client::connect(&cli.address, &cli.certificates, cli.timeout).await?).await
-    })
+    with_runtime(async { conversation(client::connect(cli).await?).await })
 }
 
 fn with_runtime<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {

@@ -5,7 +5,7 @@ use std::{env, net::Ipv4Addr, process::ExitCode};
 use anyhow::{Context as _, ensure};
 use serde::de::DeserializeOwned;
 use thiserror::Error;
-use tonic::{Code, transport::Channel};
+use tonic::Code;
 use weir_language::requests::{self, Scope};
 use weir_model::names::{printable, printable_json};
 use weir_proto::{
@@ -20,11 +20,11 @@ use weir_proto::{
     },
 };
 
-use super::{WRONG_USAGE, ask_requests, explain as packets, key, with_runtime};
+use super::{WRONG_USAGE, ask_requests, explain as packets, key, with_runtime, world};
 use crate::{
     address::Address,
     cli::{Cli, Explain, Explained, is_method},
-    client::{self, ClientError, gate_without_node},
+    client::{self, Channel, ClientError, gate_without_node},
 };
 
 /// Maximum size of `--body`, which leaves room in the message for the URL and the headers. A larger file is refused.
@@ -75,7 +75,7 @@ pub(super) fn explain(cli: &Cli, arguments: &Explain) -> anyhow::Result<ExitCode
         hides_arms: false,
         body,
     };
-    let reply = reply_to(cli, Kind::Explain(question))?;
+    let reply = explanation(cli, &Kind::Explain(question))?;
     ensure!(
         reply.has_read_body || !has_body,
         "the gate or its node is older than this `weir`, and has ignored --body; upgrade both, or leave the option out"
@@ -105,7 +105,7 @@ fn explain_call(cli: &Cli, action: &str, fields: Vec<String>) -> anyhow::Result<
         action: action.to_owned(),
         fields,
     };
-    let error = match reply_to(cli, Kind::Call(question)) {
+    let error = match explanation(cli, &Kind::Call(question)) {
         Ok(reply) => return Ok(print(cli, &reply)),
         Err(error) => error,
     };
@@ -128,6 +128,16 @@ fn explain_call(cli: &Cli, action: &str, fields: Vec<String>) -> anyhow::Result<
     };
     eprintln!("weir: {context}: {cause}{hint}");
     Ok(ExitCode::from(WRONG_USAGE))
+}
+
+/// Returns a gate's explanation, with the counters of its worldwide limits in all regions.
+fn explanation(cli: &Cli, question: &Kind) -> anyhow::Result<GateReply> {
+    let mut reply = reply_to(cli, question.clone())?;
+    let counters = world::add_counters(cli, question, &mut reply)?;
+    reply
+        .text
+        .extend(counters.lines().flat_map(|line| ["\n", line]));
+    Ok(reply)
 }
 
 /// Returns true if the node has no requests file, or one without this action.
@@ -173,7 +183,13 @@ pub(super) fn reply_to(cli: &Cli, kind: Kind) -> anyhow::Result<GateReply> {
 pub(super) fn reply_at(cli: &Cli, address: &Address, kind: Kind) -> anyhow::Result<GateReply> {
     with_runtime(async {
         reply_on(
-            client::channel(address, &cli.certificates, cli.timeout).await?,
+            client::channel_at(
+                address,
+                &cli.certificates,
+                cli.timeout,
+                cli.region.as_deref(),
+            )
+            .await?,
             kind,
         )
         .await
@@ -183,7 +199,13 @@ pub(super) fn reply_at(cli: &Cli, address: &Address, kind: Kind) -> anyhow::Resu
 /// Connects to the node, or else to a gate without a node.
 pub(super) async fn connect(cli: &Cli) -> Result<Channel, ClientError> {
     let address = gate_without_node(&cli.address).unwrap_or_else(|| cli.address.clone());
-    client::channel(&address, &cli.certificates, cli.timeout).await
+    client::channel_at(
+        &address,
+        &cli.certificates,
+        cli.timeout,
+        cli.region.as_deref(),
+    )
+    .await
 }
 
 /// Returns the object in a reply that has only JSON.

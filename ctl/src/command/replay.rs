@@ -171,8 +171,8 @@ async fn demand(address: String, certificates: Certificates) -> Option<v1::Deman
     } else {
         Address::Http(format!("http://{address}"))
     };
-    let client = client::connect(&address, &certificates, MEMBER_TIMEOUT).await;
-    let mut client = client.ok()?;
+    let channel = client::channel_at(&address, &certificates, MEMBER_TIMEOUT, None).await;
+    let mut client = client::admin_on(channel.ok()?);
     let reply = client.demand(v1::DemandRequest {}).await.ok()?;
     Some(reply.into_inner())
 }

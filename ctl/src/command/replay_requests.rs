@@ -15,6 +15,10 @@ use crate::{
 
 /// Prints the logged requests that the file with this text would have limited.
 pub(super) fn run(cli: &Cli, arguments: &cli::Replay, text: &str) -> anyhow::Result<ExitCode> {
+    anyhow::ensure!(
+        cli.region.is_none(),
+        "a requests file is replayed from an access log of this host; leave out --region"
+    );
     let checked = requests::check(text, Scope::Fleet);
     let Some(requests) = &checked.value else {
         for problem in &checked.problems {

@@ -7,7 +7,10 @@ use weir_language::experiment::no_such;
 use weir_proto::gate::v1::{FiguresQuestion, ResetQuestion, gate_question::Kind};
 use weir_traffic::figures::Figures;
 
-use super::questions::{NO_GATE_OF_USER, gate_of_file, print, reply_at, reply_to};
+use super::{
+    questions::{NO_GATE_OF_USER, gate_of_file, print, reply_at, reply_to},
+    world,
+};
 use crate::{cli::Cli, records_file::RecordsFile};
 
 /// Resets a key in the fleet, or in the gate that serves `file`.
@@ -22,7 +25,8 @@ pub(super) fn run(
         key: key.unwrap_or_default().to_owned(),
     });
     let Some(file) = file else {
-        return Ok(print(cli, &reply_to(cli, question)?));
+        let own = reply_to(cli, question.clone())?;
+        return world::reset_elsewhere(cli, &question, &own);
     };
     let requests = RecordsFile::of_overrides(file)?.requests()?;
     let mut names = Vec::from_iter(requests.limits.iter().map(|limit| &*limit.name));

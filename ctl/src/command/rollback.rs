@@ -35,7 +35,8 @@ pub(super) fn run(cli: &Cli, arguments: &Rollback) -> anyhow::Result<ExitCode> {
         "concerns"
     };
     eprintln!(
-        "weir: warning: this command {effect} the packet limits, but the last change was {later_change}; `weir rollback --document requests` undoes that one"
+        "weir: warning: this command {effect} the packet limits, but the last change was {later_change}; `{} rollback --document requests` undoes that one",
+        cli.program()
     );
     result
 }
@@ -50,6 +51,7 @@ fn roll_back(cli: &Cli, document: Document, version: Option<u64>) -> anyhow::Res
         Document::Requests => ask_requests(cli, async |mut client| client.rollback(request).await),
     }?;
     if !cli.json {
+        apply::print_warnings(&reply.warnings);
         println!("rolled back {}", document.title());
     }
     apply::print(cli, document, &Applied::of(reply, false))

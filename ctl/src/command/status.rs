@@ -5,10 +5,11 @@ use std::{cell::LazyCell, process::ExitCode};
 use weir_proto::{admin::v1, gate::v1::FiguresQuestion};
 use weir_traffic::figures::Figures;
 
-use super::{ask, ask_requests_version, gates::Gates, print_json};
+use super::{ask, ask_requests_version, gates::Gates, print_json, world::Regions};
 use crate::{
     FAILED,
     cli::Cli,
+    client::{Channel, ClientError, admin_on},
     number::{allowed, short, span},
     table::{Align, Cell, Table, Tone, output_has_colour, printable},
     view::{HotSource, LimitStatus, ListProblems, Member, Status, problems, rejected, usage},
@@ -28,24 +29,12 @@ pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
     } else {
         Gates::default()
     };
-    // Without a leader, the gates' problems only follow from that.
-    let of_gates =
-        problems::of_gates(&reply.members, gates.figures()).filter(|_| !reply.lacks_leader);
-    // Older daemons do not report the version, and a node does not serve one that it cannot read.
-    let reported = reply
-        .requests_version
-        .filter(|_| !reply.has_unreadable_requests);
+    let reported = reported_version(&reply);
     let served_version = LazyCell::new(|| reported.or_else(|| ask_requests_version(cli)));
-    let has_old_file =
-        gates.figures().gates.iter().any(|gate| gate.version > 0) && *served_version == Some(0);
-    let mut status = Status::new(reply, of_gates);
-    status
-        .problems
-        .extend(has_old_file.then(|| problems::LOST_REQUESTS_FILE.to_owned()));
-    status.problems.extend(rejected::of_gates(gates.figures()));
-    status.problems.extend(usage::of_gates(gates.figures()));
+    let mut status = with_problems_of_gates(reply, &gates, || *served_version);
+    let regions = Regions::beside(cli, &mut status);
     if cli.json {
-        print_json(&gates.beside(&status))?;
+        print_json(&regions.with(&gates.beside(&status)))?;
     } else {
         let requests = match status.policy_version {
             0 => served_version.filter(|version| *version > 0),
@@ -55,8 +44,49 @@ pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         gates.print_gates();
         gates.print_limits();
         gates.print_error();
+        regions.print();
+        regions.print_numbering();
     }
     Ok(exit_code(&status))
+}
+
+/// Returns the state of the region in which the calls of a channel run.
+pub(super) async fn of_region(channel: Channel) -> anyhow::Result<Status> {
+    let reply = admin_on(channel.clone()).status(v1::StatusRequest {}).await;
+    let reply = reply.map_err(ClientError::from)?.into_inner();
+    let gates = match Gates::may_exist(&reply) {
+        true => Gates::ask_on(channel, FiguresQuestion::default()).await,
+        false => Gates::default(),
+    };
+    let reported = reported_version(&reply);
+    Ok(with_problems_of_gates(reply, &gates, || reported))
+}
+
+/// Returns the version of the requests file. Older daemons do not report it, and a node does not serve one that it
+/// cannot read.
+fn reported_version(reply: &v1::StatusReply) -> Option<u64> {
+    reply
+        .requests_version
+        .filter(|_| !reply.has_unreadable_requests)
+}
+
+fn with_problems_of_gates(
+    reply: v1::StatusReply,
+    gates: &Gates,
+    served_version: impl FnOnce() -> Option<u64>,
+) -> Status {
+    // Without a leader, the gates' problems only follow from that.
+    let of_gates =
+        problems::of_gates(&reply.members, gates.figures()).filter(|_| !reply.lacks_leader);
+    let has_old_file =
+        gates.figures().gates.iter().any(|gate| gate.version > 0) && served_version() == Some(0);
+    let mut status = Status::new(reply, of_gates);
+    status
+        .problems
+        .extend(has_old_file.then(|| problems::LOST_REQUESTS_FILE.to_owned()));
+    status.problems.extend(rejected::of_gates(gates.figures()));
+    status.problems.extend(usage::of_gates(gates.figures()));
+    status
 }
 
 /// Prints the state of a gate without a node.

@@ -15,13 +15,13 @@ use tokio::{
     task::JoinHandle,
     time::{Instant, MissedTickBehavior, interval, sleep_until},
 };
-use tonic::{Code, Status, transport::Channel};
+use tonic::{Code, Status};
 use weir_proto::admin::{MAX_REPLY_BYTES, v1};
 
 use super::{gates::Gates, printable_json, questions::connect, with_runtime};
 use crate::{
     cli::{self, Cli},
-    client::{Client, ClientError},
+    client::{Channel, Client, ClientError},
     top::{self, Outcome, Screen, Theme},
     view::Overview,
 };

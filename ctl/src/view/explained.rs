@@ -114,6 +114,9 @@ pub(crate) struct ExplainedLimit {
     pub(crate) offered_by_all: f64,
     /// The last minutes on this host, latest first.
     pub(crate) past: Vec<PastMinute>,
+    /// This region's per cent of a worldwide limit, to which `budget` amounts; left out for other limits.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) portion: Option<u32>,
     /// The likely reason why it has never matched a packet on this host.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) never_matched: Option<String>,
@@ -279,6 +282,7 @@ impl From<v1::ExplainedLimit> for ExplainedLimit {
             hot: limit.hot,
             passes_replies: limit.passes_replies,
             budget: limit.budget,
+            portion: limit.world.map(|world| world.percent),
             offered_by_all: limit.offered_by_all,
             past: limit.past.into_iter().map(Into::into).collect(),
             never_matched: (!limit.never_matched.is_empty()).then_some(limit.never_matched),

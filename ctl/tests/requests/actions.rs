@@ -26,7 +26,7 @@ limit = [
 ]"#;
 
 /// Sends `WEIR.TAKE` with the arguments of `weir explain`, and returns true if the call is allowed.
-pub(super) fn take(gate: &Gate, call: &str) -> bool {
+pub(crate) fn take(gate: &Gate, call: &str) -> bool {
     let words: Vec<_> = call
         .split(' ')
         .flat_map(|word| word.splitn(2, '='))

@@ -3,7 +3,7 @@
 mod ab_tests;
 mod ab_users;
 mod absent;
-mod actions;
+pub(crate) mod actions;
 mod backups;
 mod billing;
 mod distance;

@@ -16,7 +16,7 @@ use weir_tls::Role;
 use super::{copy::LocalCopy, import, versions::status};
 use crate::rpc::{
     author::{self, set_author},
-    permission::{check_permission, role_to_apply},
+    permission::{check_dry_run, check_permission, role_to_apply},
     worker::OnWorker,
 };
 
@@ -59,8 +59,13 @@ impl Requests for RequestsService {
 
     async fn apply(&self, mut request: Request<v1::ApplyRequest>) -> Answer<v1::ApplyReply> {
         let copy = self.permitted(&request, role_to_apply(request.get_ref()))?;
+        check_dry_run(&request)?;
         set_author(&mut request, |message| &mut message.author)?;
-        copy.apply(request.into_inner()).await.map(Response::new)
+        let request = request.into_inner();
+        let warnings = copy.check_small_limits(request.document.clone()).await?;
+        let mut reply = copy.apply(request).await?;
+        reply.warnings.extend(warnings);
+        Ok(Response::new(reply))
     }
 
     async fn confirm(&self, mut request: Request<v1::ConfirmRequest>) -> Answer<v1::ConfirmReply> {

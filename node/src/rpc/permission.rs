@@ -52,6 +52,18 @@ pub(crate) const fn role_to_apply(request: &v1::ApplyRequest) -> Role {
     }
 }
 
+/// The mark of a request to apply that gets this error unless it is a dry run.
+#[derive(Clone, Debug)]
+pub(crate) struct DryRunOnly(pub(crate) Status);
+
+/// Returns the error of a change that is marked as [`DryRunOnly`].
+pub(crate) fn check_dry_run(request: &Request<v1::ApplyRequest>) -> Result<(), Status> {
+    match request.extensions().get() {
+        Some(DryRunOnly(refusal)) if !request.get_ref().dry_run => Err(refusal.clone()),
+        _ => Ok(()),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use weir_tls::Identity;

@@ -34,7 +34,7 @@ use super::merge::MergeLocal;
 use crate::rpc::{
     DaemonRequest, Leader, Reply, RequestSender,
     author::set_author,
-    permission::{check_permission, forwarded_request, is_forwarded, role_to_apply},
+    permission::{check_dry_run, check_permission, forwarded_request, is_forwarded, role_to_apply},
 };
 
 /// Maximum number of requests a second that operators may send to the daemon through one listener; others have
@@ -249,6 +249,7 @@ impl Admin for AdminService {
         mut request: Request<v1::ApplyRequest>,
     ) -> Result<Response<v1::ApplyReply>, Status> {
         check_permission(&request, role_to_apply(request.get_ref()))?;
+        check_dry_run(&request)?;
         set_author(&mut request, |message| &mut message.author)?;
         self.reply_or_forward(
             request,

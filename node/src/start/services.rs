@@ -20,6 +20,7 @@ use crate::{
     bans::{Bans, BansService},
     experiments::ExperimentsService,
     judging::CountsService,
+    replication::{BanCopiesService, DocumentsService},
     requests::{FeedService, LocalCopy, RequestsService, services_of},
     rpc::RequestSender,
     serve::{
@@ -29,7 +30,9 @@ use crate::{
         locks::LocksService,
         offenders::OffendersService,
         questions::QuestionsService,
+        regions::{LinkService, RegionsService, RelayLayer},
         registration::RegistrationService,
+        resets::{IncomingResets, OutgoingResets},
     },
 };
 
@@ -57,13 +60,11 @@ pub(super) fn serve_locally(
 ) -> anyhow::Result<()> {
     let listener = tokio::net::UnixListener::from_std(listener).context("local socket")?;
     tokio::spawn(async move {
+        let questions = QuestionsService::new(traffic, request_sender.clone(), security.clone());
         let admin = Server::builder()
+            .layer(RelayLayer::new(copy.as_ref()))
             .max_concurrent_streams(Some(MAX_CONCURRENT_REQUESTS))
-            .add_service(QuestionsService::server(
-                traffic,
-                request_sender.clone(),
-                security.clone(),
-            ))
+            .add_service(questions.server())
             .add_service(ExperimentsService::server(
                 copy.clone(),
                 request_sender.clone(),
@@ -74,8 +75,13 @@ pub(super) fn serve_locally(
                 request_sender.clone(),
                 security.clone(),
             ))
+            .add_optional_service(DocumentsService::server(
+                copy.clone(),
+                request_sender.clone(),
+            ))
             .add_service(BansService::server(bans, request_sender.clone()))
             .add_service(AdminService::server(request_sender, security))
+            .add_service(RegionsService::server(copy.clone()))
             .add_service(RequestsService::server(copy));
         let incoming = UnixListenerStream::new(listener);
         if let Err(error) = admin.serve_with_incoming(incoming).await {
@@ -119,6 +125,7 @@ pub(super) fn serve_gates(
         .add_service(EndpointsService::server(discovered))
         .add_service(ExperimentFeedService::server(copy.experiments()))
         .add_service(OffendersService::server(copy.document(), request_sender))
+        .add_service(OutgoingResets::server(&copy))
         .add_service(FeedService::server(copy, bans));
     tokio::spawn(async move {
         let incoming = UnixListenerStream::new(listener);
@@ -178,7 +185,12 @@ pub(super) fn serve_fleet(
     let listener = tokio::net::TcpListener::from_std(listener).context("grpc.listen")?;
     let (coordination, inbound) = AttachService::new(streams);
     tokio::spawn(async move {
+        let questions = QuestionsService::new(traffic, request_sender.clone(), security.clone());
+        let resets = copy
+            .as_ref()
+            .map(|copy| IncomingResets::server(copy, questions.clone()));
         let router = Server::builder()
+            .layer(RelayLayer::new(copy.as_ref()))
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .http2_keepalive_interval(Some(KEEP_ALIVE_TIMEOUT))
             .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
@@ -187,11 +199,12 @@ pub(super) fn serve_fleet(
             .add_optional_service(counts.as_ref().map(CountsService::tallies))
             .add_optional_service(counts.as_ref().map(CountsService::rows))
             .add_service(tunnels.exit())
-            .add_service(QuestionsService::server(
-                traffic,
-                request_sender.clone(),
-                security.clone(),
-            ))
+            .add_optional_service(
+                copy.as_ref()
+                    .map(|copy| BanCopiesService::server(copy.world(), &bans)),
+            )
+            .add_optional_service(resets)
+            .add_service(questions.server())
             .add_service(ExperimentsService::server(
                 copy.clone(),
                 request_sender.clone(),
@@ -202,8 +215,14 @@ pub(super) fn serve_fleet(
                 request_sender.clone(),
                 security.clone(),
             ))
+            .add_optional_service(DocumentsService::server(
+                copy.clone(),
+                request_sender.clone(),
+            ))
             .add_service(BansService::server(bans, request_sender.clone()))
             .add_service(AdminService::server(request_sender, security.clone()))
+            .add_service(RegionsService::server(copy.clone()))
+            .add_optional_service(copy.as_ref().map(LinkService::server))
             .add_service(RequestsService::server(copy));
         let incoming = grpc::incoming(listener, security);
         if let Err(error) = router.serve_with_incoming(incoming).await {

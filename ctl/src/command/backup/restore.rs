@@ -76,7 +76,7 @@ pub(in crate::command) fn restore(cli: &Cli, arguments: &Restore) -> anyhow::Res
             author: author.clone(),
         });
     let reply = with_runtime(async {
-        let channel = client::channel(&cli.address, &cli.certificates, cli.timeout).await?;
+        let channel = client::channel(cli, cli.timeout).await?;
         match BackupsClient::new(channel)
             .restore(tokio_stream::iter(parts))
             .await

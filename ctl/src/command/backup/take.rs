@@ -89,7 +89,7 @@ pub(in crate::command) fn take(cli: &Cli, arguments: &Backup) -> anyhow::Result<
 }
 
 async fn receive(cli: &Cli) -> anyhow::Result<v1::Backup> {
-    let channel = client::channel(&cli.address, &cli.certificates, cli.timeout).await?;
+    let channel = client::channel(cli, cli.timeout).await?;
     let mut client = BackupsClient::new(channel).max_decoding_message_size(MAX_PART_BYTES);
     let parts = client.take(v1::TakeBackupRequest {}).await;
     let mut parts = parts.map_err(ClientError::from)?.into_inner();

@@ -4,7 +4,7 @@ use std::{process::ExitCode, time::Duration};
 
 use serde::Serialize;
 use thiserror::Error;
-use tonic::{Code, Response, Status, transport::Channel};
+use tonic::{Code, Response, Status};
 use weir_proto::admin::{
     MAX_REPLY_BYTES,
     v1::{self, bans_client::BansClient},
@@ -14,7 +14,7 @@ use crate::{
     FAILED,
     author::author,
     cli::Cli,
-    client::{self, ClientError},
+    client::{self, Channel, ClientError},
 };
 
 /// The time that each entry of a request adds to `--timeout`: 40 s for the longest list.
@@ -114,7 +114,7 @@ impl Shortfall {
 pub(super) async fn connect(cli: &Cli, entries: usize) -> Result<BansClient<Channel>, ClientError> {
     let further = TIME_PER_ENTRY.saturating_mul(entries.try_into().unwrap_or(u32::MAX));
     let timeout = cli.timeout.saturating_add(further);
-    let channel = client::channel(&cli.address, &cli.certificates, timeout).await?;
+    let channel = client::channel(cli, timeout).await?;
     Ok(BansClient::new(channel).max_decoding_message_size(MAX_REPLY_BYTES))
 }
 
@@ -129,10 +129,15 @@ pub(super) async fn ban(cli: &Cli, mut request: v1::BanRequest) -> Result<v1::Ba
 pub(super) async fn unban(
     cli: &Cli,
     bans: Vec<v1::BanSelector>,
+    reach: v1::UnbanReach,
 ) -> Result<v1::UnbanReply, CallError> {
     let mut client = connect(cli, bans.len()).await?;
-    let author = author();
-    let reply = client.unban(v1::UnbanRequest { bans, author }).await;
+    let request = v1::UnbanRequest {
+        bans,
+        author: author(),
+        reach: reach.into(),
+    };
+    let reply = client.unban(request).await;
     Ok(reply.map(Response::into_inner)?)
 }
 

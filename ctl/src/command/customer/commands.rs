@@ -12,6 +12,7 @@ use weir_model::{
 use weir_proto::{
     admin::v1::{self, r#override::Setting},
     gate::v1::{CustomerQuestion, gate_question::Kind},
+    regions::v1::Subject,
 };
 use weir_system::unix_ms;
 
@@ -19,7 +20,7 @@ use super::{import, store::Store, text};
 use crate::{
     author::author,
     cli::{Cli, CustomerCommand, Customers, SetOverrides, UnsetOverrides},
-    command::{print_json, questions},
+    command::{changed::Changed, questions, world},
     records_file::RecordsFile,
     table::printable,
 };
@@ -38,12 +39,20 @@ pub(in crate::command) fn run(cli: &Cli, arguments: &Customers) -> anyhow::Resul
         .as_deref()
         .map_or(Store::Fleet(cli), Store::File);
     match &arguments.command {
-        CustomerCommand::Set(arguments) => print(cli, store.set(to_set(arguments))?, text::set),
-        CustomerCommand::Unset(arguments) => {
-            print(cli, store.unset(to_unset(arguments))?, text::removed)
-        }
+        CustomerCommand::Set(arguments) => print(
+            cli,
+            store.subject(),
+            store.set(to_set(arguments))?,
+            text::set,
+        ),
+        CustomerCommand::Unset(arguments) => print(
+            cli,
+            store.subject(),
+            store.unset(to_unset(arguments))?,
+            text::removed,
+        ),
         CustomerCommand::Import(arguments) => import::run(cli, store, arguments),
-        CustomerCommand::List => print(cli, store.list()?, text::list),
+        CustomerCommand::List => print(cli, None, store.list()?, text::list),
         CustomerCommand::Show { customer, plan } => show(
             cli,
             store,
@@ -51,9 +60,9 @@ pub(in crate::command) fn run(cli: &Cli, arguments: &Customers) -> anyhow::Resul
                 customer: customer.clone(),
                 plan: plan.clone(),
             },
-        ),
-    }?;
-    Ok(ExitCode::SUCCESS)
+        )
+        .map(|()| ExitCode::SUCCESS),
+    }
 }
 
 fn to_set(arguments: &SetOverrides) -> v1::SetOverridesRequest {
@@ -93,9 +102,10 @@ fn to_unset(arguments: &UnsetOverrides) -> v1::UnsetOverridesRequest {
 
 fn print(
     cli: &Cli,
+    subject: Option<Subject>,
     reply: v1::OverridesReply,
     text: fn(&[OverrideReport]) -> String,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<ExitCode> {
     let listing = Listing {
         ok: true,
         overrides: reply.overrides.into_iter().map(Into::into).collect(),
@@ -104,16 +114,15 @@ fn print(
     for warning in &listing.warnings {
         eprintln!("weir: warning: {}", printable(warning));
     }
-    if cli.json {
-        return print_json(&listing);
+    if !cli.json {
+        print!("{}", text(&listing.overrides));
     }
-    print!("{}", text(&listing.overrides));
-    Ok(())
+    Changed::new(cli, subject).finish(|ok| Listing { ok, ..listing })
 }
 
 fn show(cli: &Cli, store: Store<'_>, question: CustomerQuestion) -> anyhow::Result<()> {
     let question = Kind::Customer(question);
-    let reply = match store {
+    let mut reply = match store {
         Store::File(_) => {
             let gate = questions::gate_of_file(cli).with_context(|| {
                 format!(
@@ -121,19 +130,20 @@ fn show(cli: &Cli, store: Store<'_>, question: CustomerQuestion) -> anyhow::Resu
                     questions::NO_GATE_OF_USER
                 )
             })?;
-            questions::reply_at(cli, &gate, question)
+            questions::reply_at(cli, &gate, question.clone())
         }
-        Store::Fleet(_) => questions::reply_to(cli, question),
+        Store::Fleet(_) => questions::reply_to(cli, question.clone()),
     }?;
     let report: anyhow::Result<CustomerReport> =
         serde_json::from_str(&reply.json).context("the gate is newer than this `weir`; use --json");
     if let (Store::File(path), Ok(report)) = (store, &report) {
         check_same_limits(path, report)?;
     }
+    let counters = world::add_counters(cli, &question, &mut reply)?;
     if cli.json {
         println!("{}", crate::command::printable_json(&reply.json));
     } else {
-        print!("{}", text::customer(&report?));
+        print!("{}{counters}", text::customer(&report?));
     }
     Ok(())
 }

@@ -9,13 +9,13 @@ use weir_language::{
     requests::{Catalog, Edit},
 };
 use weir_model::requests::Override;
-use weir_proto::admin::v1;
+use weir_proto::{admin::v1, regions::v1::Subject};
 use weir_system::unix_ms;
 
 use crate::{
     cli::Cli,
     client::{self, ClientError},
-    command::{ask_requests, import, with_runtime},
+    command::{ask_requests, import, with_runtime, world},
     records_file::RecordsFile,
 };
 
@@ -30,6 +30,11 @@ pub(super) enum Store<'c> {
 }
 
 impl Store<'_> {
+    /// Returns the subject that regions copy; `None` for a file.
+    pub(super) fn subject(self) -> Option<Subject> {
+        matches!(self, Self::Fleet(_)).then_some(Subject::Overrides)
+    }
+
     pub(super) fn set(
         self,
         request: v1::SetOverridesRequest,
@@ -94,10 +99,11 @@ impl Store<'_> {
 }
 
 async fn list_fleet(cli: &Cli) -> anyhow::Result<v1::OverridesReply> {
-    let mut client =
-        client::connect_to_requests(&cli.address, &cli.certificates, cli.timeout).await?;
+    let mut client = client::connect_to_requests(cli, cli.timeout).await?;
     let parts = client.list_overrides(v1::ListOverridesRequest {}).await;
-    let mut parts = parts.map_err(ClientError::from)?.into_inner();
+    let parts = parts.map_err(ClientError::from)?;
+    world::warn_of_missing_source(&parts);
+    let mut parts = parts.into_inner();
     let mut all = v1::OverridesReply::default();
     // The timeout of the connection ends with the head of the response.
     while let Some(part) = timeout(cli.timeout, parts.message())

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use serde_json::json;
-use tonic::{Code, Response, Status, transport::Channel};
+use tonic::{Code, Response, Status};
 use weir_language::{FileKind, LANGUAGE_LEVEL, Problem, Scope, experiment, requests};
 use weir_proto::admin::{
     MAX_REPLY_BYTES,
@@ -18,7 +18,7 @@ use crate::{
     FAILED,
     author::author,
     cli::{Apply, Cli, ExperimentCommand, Experiments},
-    client::ClientError,
+    client::{Channel, ClientError},
     command::{
         WRONG_USAGE,
         apply::{has_position, policy_kind, print_warnings},

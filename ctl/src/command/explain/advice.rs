@@ -40,9 +40,15 @@ fn line(limit: &ExplainedLimit) -> String {
     } = limit;
     let [offered, error] = [limit.offered, limit.error].map(Option::unwrap_or_default);
     let sends = about(offered - error, offered);
+    let portion = limit
+        .portion
+        .map_or(1.0, |percent| f64::from(percent) / 100.0);
     match (limit.expired, limit.per) {
         _ if limit.block => format!(
             "{name} blocks all that it matches: add the source to its `except`, or take it out of its `from` or its list"
+        ),
+        _ if limit.portion == Some(0) => format!(
+            "{name} is worldwide, and this region has no portion of it: `weir status` shows why"
         ),
         (Some("closed"), _) => format!(
             "{name} admits nothing here since its lease expired: `weir status` shows the leader, \
@@ -81,7 +87,7 @@ fn line(limit: &ExplainedLimit) -> String {
             short(*rate),
             short(limit.budget),
             short(*offered_by_all),
-            short(limit.budget + (offered_by_all - rate).max(0.0))
+            short((limit.budget + (offered_by_all - rate).max(0.0)) / portion)
         ),
     }
 }

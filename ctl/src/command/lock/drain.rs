@@ -99,5 +99,5 @@ pub(super) async fn set_drained(
 
 /// Connects anew, since the daemon may have restarted.
 async fn connect(cli: &Cli) -> Result<Client, ClientError> {
-    client::connect(&cli.address, &cli.certificates, cli.timeout).await
+    client::connect(cli).await
 }

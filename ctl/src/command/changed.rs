@@ -1,0 +1,101 @@
+//! The end of a command that changes a document, API keys or overrides. In a world it waits for all regions.
+
+use std::{process::ExitCode, time::Duration};
+
+use serde::Serialize;
+use weir_proto::regions::v1::Subject;
+
+use super::{print_json, with_runtime};
+use crate::{
+    FAILED,
+    cli::{Cli, Document},
+    client,
+    regions::Spread,
+    table::{output_has_colour, printable},
+};
+
+/// A change that is stored.
+pub(super) struct Changed<'c> {
+    pub(super) cli: &'c Cli,
+    /// `None` if no fleet was changed, as by a dry run or in a file.
+    pub(super) subject: Option<Subject>,
+    pub(super) time_limit: Duration,
+    /// The consequence in a region that lacks the change, such as "accepts the key".
+    pub(super) effect: Option<&'static str>,
+    /// True if standard output is reserved for a secret.
+    pub(super) prints_secret: bool,
+}
+
+#[derive(Serialize)]
+struct Output<'o, T> {
+    #[serde(flatten)]
+    result: T,
+    #[serde(flatten)]
+    spread: &'o Spread,
+}
+
+pub(super) const fn subject_of(document: Document) -> Subject {
+    match document {
+        Document::Packets => Subject::Limits,
+        Document::Requests => Subject::Requests,
+    }
+}
+
+impl<'c> Changed<'c> {
+    pub(super) const fn new(cli: &'c Cli, subject: Option<Subject>) -> Self {
+        Self {
+            cli,
+            subject,
+            time_limit: cli.timeout,
+            effect: None,
+            prints_secret: false,
+        }
+    }
+
+    /// Waits for the regions, and prints their rows. The caller has printed its text. With `--json` they join the
+    /// object of `result`, whose argument is true if no region is missing.
+    pub(super) fn finish<T: Serialize>(
+        self,
+        result: impl FnOnce(bool) -> T,
+    ) -> anyhow::Result<ExitCode> {
+        let spread = self.wait().unwrap_or_default();
+        let failures = spread.failures(self.effect);
+        if self.cli.json {
+            print_json(&Output {
+                result: result(failures.is_empty()),
+                spread: &spread,
+            })?;
+        } else if self.prints_secret {
+            eprint!("{}", spread.table(false));
+        } else {
+            print!("{}", spread.table(output_has_colour()));
+        }
+        for failure in &failures {
+            eprintln!("weir: {}", printable(failure));
+        }
+        Ok(if failures.is_empty() {
+            ExitCode::SUCCESS
+        } else {
+            ExitCode::from(FAILED)
+        })
+    }
+
+    fn wait(&self) -> Option<Spread> {
+        // With `--region`, only a document stays in one region. API keys and overrides change at the source.
+        let spreads = |subject: &Subject| {
+            self.cli.region.is_none() || !matches!(subject, Subject::Limits | Subject::Requests)
+        };
+        let subject = self.subject.filter(spreads)?;
+        let waited = with_runtime(async {
+            let channel = client::channel_at(
+                &self.cli.address,
+                &self.cli.certificates,
+                self.time_limit,
+                None,
+            )
+            .await?;
+            Ok(Spread::wait(&channel, subject, self.time_limit).await)
+        });
+        waited.ok()
+    }
+}

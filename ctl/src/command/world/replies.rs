@@ -1,0 +1,79 @@
+//! The replies of all regions to a question about worldwide limits.
+
+use serde::Serialize;
+use weir_proto::regions::v1::LinkState;
+
+use super::{REGION_TIMEOUT, cause};
+use crate::{
+    cli::Cli,
+    client::{self, Channel},
+    command::with_runtime,
+    regions::{ask_each, members, survey},
+    table::printable,
+};
+
+pub(super) struct Replies<T> {
+    /// The names of the regions that have replied, with their replies, in the order of the regions file.
+    pub(super) received: Vec<(String, T)>,
+    pub(super) missing: Vec<Missing>,
+}
+
+/// A region that has not replied.
+#[derive(Serialize)]
+pub(super) struct Missing {
+    pub(super) name: String,
+    pub(super) error: String,
+}
+
+impl<T: Send + 'static> Replies<T> {
+    /// Adds the replies of the other regions to that of the responding one; `None` with `--region`, and outside a world.
+    pub(super) fn complete<F>(
+        cli: &Cli,
+        own: T,
+        call: impl Fn(Channel) -> F,
+    ) -> anyhow::Result<Option<Self>>
+    where
+        F: Future<Output = anyhow::Result<T>> + Send + 'static,
+    {
+        if cli.region.is_some() {
+            return Ok(None);
+        }
+        with_runtime(async {
+            let channel = client::channel(cli, cli.timeout).await?;
+            let views = members(survey(&channel).await?);
+            let Some(here) = views.iter().position(|view| view.link() == LinkState::Here) else {
+                return Ok(None);
+            };
+            let others = [&views[..here], &views[here + 1..]].concat();
+            let mut results = ask_each(&channel, &others, REGION_TIMEOUT, call).await;
+            results.insert(here, Ok(own));
+            let mut replies = Self {
+                received: Vec::new(),
+                missing: Vec::new(),
+            };
+            for (view, result) in views.into_iter().zip(results) {
+                match result {
+                    Ok(reply) => replies.received.push((view.name, reply)),
+                    Err(error) => replies.missing.push(Missing {
+                        name: view.name,
+                        error: cause(&error),
+                    }),
+                }
+            }
+            Ok(Some(replies))
+        })
+    }
+}
+
+/// Returns a line for each region that some sums lack, after an empty one.
+pub(super) fn missing_lines(missing: &[Missing]) -> String {
+    let lines = missing.iter().map(|Missing { name, error }| {
+        printable(&format!(
+            "{name} did not respond, and is not in these sums: {error}"
+        )) + "\n"
+    });
+    match missing.is_empty() {
+        true => String::new(),
+        false => format!("\n{}", String::from_iter(lines)),
+    }
+}

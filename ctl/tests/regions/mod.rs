@@ -1,0 +1,10 @@
+//! Commands in a world of three regions.
+
+mod bans;
+mod chart;
+mod commands;
+mod documents;
+mod membership;
+mod packets;
+mod requests;
+mod small_limits;
