@@ -14,6 +14,7 @@ mod identity;
 mod interfaces;
 mod known;
 mod observe;
+mod packet_portion;
 mod privileges;
 mod registry;
 mod run_reload;

@@ -11,6 +11,8 @@ pub const MAX_BACKUP_BYTES: usize = 256 << 20;
 pub const MAX_ZNODES: usize = 500_000;
 /// Maximum size of a part: the largest znode, with room for its path. Set it as the decoding limit.
 pub const MAX_PART_BYTES: usize = 2 << 20;
+/// The entry of a region's backup with the record of its world. ZooKeeper has no such znode.
+pub const WORLD_RECORD: &str = "/world-record";
 /// Size up to which znodes share a part.
 const PART_BYTES: usize = 256 << 10;
 /// Room for the tags and numbers of a znode in a message, or for its ACL and root in a transaction.

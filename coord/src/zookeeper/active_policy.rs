@@ -31,7 +31,7 @@ pub struct Next {
     /// rolled back.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub confirm_within_ms: Option<u64>,
-    /// True if only the arms of experiments change, so that `before` stays.
+    /// True if only the arms of experiments or the region's portion change, so that `before` stays.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_for_arms: bool,
 }

@@ -55,6 +55,7 @@ mod retries;
 mod roster;
 mod session;
 mod settings;
+mod stamping;
 mod sweep;
 pub mod table;
 
@@ -82,8 +83,8 @@ pub use path::IDENTITY as IDENTITY_PATH;
 pub use plain_session::PlainSession;
 pub use policy::{HISTORY_MAX, NO_LIMITS, PolicyEntry, PolicyError, Publication, RECORD_BYTES_MAX};
 pub use requests::{
-    Experiments, InForce, KeySet, Registration, RequestsState, RequestsStore, Revision,
-    StoredRequests, StoredWorld, WorldStore,
+    DocumentKind, DocumentState, Edition, Experiments, InForce, KeySet, Mark, Registration,
+    RequestsState, RequestsStore, Revision, StoredRequests, StoredWorld, WorldStore,
 };
 pub use roster::RosterError;
 pub use settings::{
@@ -104,6 +105,7 @@ use partitions::PartitionWriter;
 use policy::{Policies, PolicyCommand};
 use roster::{Admission, Admissions, RosterCommand};
 use session::Sessions;
+use stamping::Stamping;
 
 /// Maximum number of waiting commands of one kind. Further ones fail with [`Busy`].
 pub const COMMANDS_MAX: usize = 16;
@@ -155,6 +157,7 @@ pub fn spawn_at_home(
         active_policy: active_policy_seen,
         link: link_seen.clone(),
         document_cache: document_cache.clone(),
+        stamping: Stamping::default(),
         copies: requests::Copies::default(),
         node,
         acls,
@@ -191,6 +194,7 @@ pub fn spawn_at_home(
         patience,
         leader_term: leader_term_seen,
         document_cache,
+        stamping: zookeeper.stamping.clone(),
     };
     let link = Arc::new(link);
     let sessions = Sessions {
@@ -236,6 +240,7 @@ pub struct ZooKeeperHandle {
     active_policy: watch::Receiver<ActivePolicy>,
     link: watch::Receiver<Link>,
     document_cache: DocumentCache,
+    stamping: Stamping,
     copies: requests::Copies,
     node: NodeId,
     acls: Acls<'static>,

@@ -19,6 +19,7 @@ use super::{
     origin::{Author, Origin},
     outcome::{Failure, explain},
     path,
+    stamping::Stamping,
 };
 
 /// Maximum number of versions in a history, latest first.
@@ -109,7 +110,7 @@ pub struct Publication {
     pub ends_trial: bool,
     /// The origin to store with it.
     pub origin: Origin,
-    /// True if only the arms of experiments change. A rollback passes over such a version.
+    /// True if only the arms of experiments or the region's portion change. A rollback passes over such a version.
     pub is_for_arms: bool,
 }
 
@@ -131,6 +132,11 @@ impl Publication {
 pub(super) enum PolicyCommand {
     Publish {
         publication: Publication,
+        answer: oneshot::Sender<Result<PolicyVersion, PolicyError>>,
+    },
+    /// The region's portion may have changed.
+    Restamp {
+        active: PolicyVersion,
         answer: oneshot::Sender<Result<PolicyVersion, PolicyError>>,
     },
     /// Nodes have prepared the version, so it becomes active.
@@ -174,6 +180,7 @@ pub(super) struct Policies {
     pub(super) patience: Duration,
     pub(super) leader_term: watch::Receiver<Option<LeaderTerm>>,
     pub(super) document_cache: DocumentCache,
+    pub(super) stamping: Stamping,
 }
 
 impl Policies {
@@ -187,6 +194,9 @@ impl Policies {
                     answer,
                 } => {
                     let _ = answer.send(self.publish(&publication).await);
+                }
+                PolicyCommand::Restamp { active, answer } => {
+                    let _ = answer.send(self.restamp(active).await);
                 }
                 PolicyCommand::Activate {
                     version,
@@ -224,7 +234,7 @@ impl Policies {
     }
 
     async fn publish(&self, publication: &Publication) -> Result<PolicyVersion, PolicyError> {
-        let bytes = publication.document.len();
+        let bytes = self.stamping.size(&publication.document);
         if bytes > RECORD_BYTES_MAX {
             return Err(PolicyError::TooLarge { bytes });
         }
@@ -262,17 +272,18 @@ impl Policies {
         }
     }
 
-    async fn lock(&self) -> Result<Guard, LockError> {
+    pub(super) async fn lock(&self) -> Result<Guard, LockError> {
         let (link, patience) = (&self.link, self.patience);
         lock::acquire(link, self.acls, LockName::Policy, self.node, patience).await
     }
 
-    async fn publish_under(
+    pub(super) async fn publish_under(
         &self,
         guard: &Guard,
         leader_term: LeaderTerm,
         publication: &Publication,
     ) -> Result<PolicyVersion, PolicyError> {
+        let document = &self.stamping.stamped(&publication.document).await?;
         let mut access = Access::new(&self.link, self.patience);
         let (in_force, current_version) = current(&mut access).await?;
         let (expected, before) = (publication.expected, in_force.version);
@@ -288,7 +299,6 @@ impl Policies {
             return Err(PolicyError::Pending(next.version));
         }
         self.skip_numbers(guard, leader_term, before).await?;
-        let document = &publication.document;
         let version = self
             .create(&mut access, guard, leader_term, document)
             .await?;
@@ -498,7 +508,7 @@ impl Policies {
             .ok_or_else(|| PolicyError::Refused(format!("{path} has no sequence number")))
     }
 
-    async fn document(&self, version: PolicyVersion) -> Result<String, PolicyError> {
+    pub(super) async fn document(&self, version: PolicyVersion) -> Result<String, PolicyError> {
         let mut access = Access::new(&self.link, self.patience);
         let (text, _) = document(&mut access, path::POLICY, version).await?;
         Ok(text)

@@ -1,5 +1,5 @@
-//! The parsers of limits files, requests files, experiments and lists. Each turns text into types of the model,
-//! such as a [`Policy`], or reports all problems at once.
+//! The parsers of limits files, requests files, regions files, experiments and lists. Each turns text into types of
+//! the model, such as a [`Policy`], or reports all problems at once.
 //!
 //! [`check`] reads a limits file in three steps. `document` parses the text into tables and values
 //! with their positions. `syntax` and `matching` read the keys of each `[[limit]]`, `compile` and
@@ -34,12 +34,14 @@ mod number;
 mod outcome;
 mod overlap;
 mod policy;
+pub mod portion;
 mod position;
 mod problem;
 pub mod quantity;
 mod range;
 mod reach;
 mod reading;
+pub mod regions;
 pub mod requests;
 mod revision;
 mod rewrite;
@@ -51,6 +53,7 @@ mod terms_error;
 mod text;
 pub mod time_zone;
 mod unit;
+mod worldwide;
 
 use weir_model::policy::Policy;
 
@@ -64,6 +67,7 @@ pub use language::{
 pub use list::{MAX_LIST_BYTES, MAX_LIST_PREFIXES, list_entries, list_text, prefix_list};
 pub use outcome::{NamedList, Need, Outcome};
 pub use policy::too_short_to_forget;
+pub use portion::check_with_portion;
 pub use problem::{Diagnostic, Problem, Severity};
 pub use suggest::closest;
 pub use text::{NoText, decoded};
@@ -90,7 +94,7 @@ impl Scope {
     /// Parses a limits file for this scope, and returns warnings too.
     #[must_use]
     pub fn check(self, text: &str) -> Outcome<Policy> {
-        splits::check(self, text)
+        portion::check(self, text)
     }
 
     /// Parses a limits file as its author wrote it, to be applied in this scope.

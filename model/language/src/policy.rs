@@ -372,6 +372,8 @@ fn assembled(text: LimitText<'_>, terms: &Terms, amounts: Amounts) -> Limit {
         mode: text.mode,
         prefers_known: text.prefer.is_some(),
         ban_for: text.ban_for,
+        is_worldwide: text.is_worldwide,
+        portion: None,
     }
 }
 

@@ -26,9 +26,9 @@ use crate::{
 };
 
 /// The record separator of ASCII.
-const SEPARATOR: char = '\u{1e}';
+pub(super) const SEPARATOR: char = '\u{1e}';
 
-/// Returns a stored document without its arms.
+/// Returns a stored document without its arms and its [portion](crate::portion).
 #[must_use]
 pub fn base(stored: &str) -> &str {
     stored.split(SEPARATOR).next().unwrap_or_default()

@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{key::Key, matching::Match};
+use super::{key::Key, matching::Match, portion::LimitPortion};
 use crate::{
     amount::{Amount, Scale, Units, UnitsPerSecond},
     identity::{LimitId, Revision},
@@ -72,6 +72,12 @@ pub struct Limit {
     /// Only a limit whose keys are sources that [can be banned](crate::ban::banned_prefix) has it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ban_for: Option<Duration>,
+    /// True for `scope = "world"`: the regions of a world share the limit. Only a strict aggregate limit has it.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_worldwide: bool,
+    /// Set for a worldwide limit in a world. `budget` and `floor` are then those of this region, and may be zero.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub portion: Option<LimitPortion>,
 }
 
 impl Limit {
@@ -104,6 +110,8 @@ impl Limit {
             mode: Mode::Enforce,
             prefers_known: false,
             ban_for: None,
+            is_worldwide: false,
+            portion: None,
         }
     }
 
@@ -133,13 +141,14 @@ impl Limit {
         self.on_expiry == OnExpiry::Keep
     }
 
-    /// Returns the budget divided by the members, with a burst for at least one largest packet.
+    /// Returns the budget divided by the members, with a burst for at least one largest packet if the budget has that.
     #[must_use]
     pub fn equal_part(&self, members: u32) -> Amount {
         let members = u64::from(members.max(1));
         Amount {
             rate: UnitsPerSecond(self.budget.rate.0 / members),
-            burst: Units(self.budget.burst.0 / members).max(self.smallest_burst),
+            burst: Units(self.budget.burst.0 / members)
+                .max(self.smallest_burst.min(self.budget.burst)),
         }
     }
 

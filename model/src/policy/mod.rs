@@ -9,6 +9,7 @@ pub(crate) mod key;
 mod limit;
 mod limits;
 mod matching;
+mod portion;
 mod split;
 
 use alloc::vec::Vec;
@@ -21,6 +22,7 @@ pub use key::{Key, KeyAddress};
 pub use limit::{Cost, Limit, Mode, OnExpiry, PartsPerMillion, Promise};
 pub use limits::Limits;
 pub use matching::{Fragments, LengthRange, Match, PortRange, Protocol, Replies, TcpFlags};
+pub use portion::LimitPortion;
 pub use split::{ArmSources, Arms, MAX_SPLITS, Split};
 
 use crate::{identity::LimitId, prefix::Prefix};

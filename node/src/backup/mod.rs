@@ -2,5 +2,6 @@
 
 mod restore;
 mod service;
+mod world;
 
 pub use service::BackupsService;

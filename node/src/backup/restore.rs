@@ -1,8 +1,8 @@
 //! The course of a restore: all checks first, and then the changes.
 
-use std::fmt::Display;
+use std::{fmt::Display, time::Duration};
 
-use tokio::task::spawn_blocking;
+use tokio::{task::spawn_blocking, time::sleep};
 use tonic::{Code, Request, Status};
 use tracing::info;
 use weir_coord::zookeeper::{
@@ -15,10 +15,11 @@ use weir_language::{
     requests::{self, Scope},
     splits,
 };
+use weir_model::world::WorldRecord;
 use weir_proto::admin::v1::{self, admin_server::Admin as _};
 use weir_system::unix_ms;
 
-use super::service::read_fleet;
+use super::{service::read_fleet, world};
 use crate::{
     bans::Bans,
     requests::{LocalCopy, status},
@@ -26,12 +27,50 @@ use crate::{
     serve::admin::AdminService,
 };
 
+/// Time in which a region that has got its record publishes its portion, and copies the documents of the source.
+const CATCH_UP_TIME: Duration = Duration::from_secs(2);
+
 /// Restores the whole backup in a request, unless that needs a `force` which the request lacks.
 pub(super) async fn restore(
     copy: LocalCopy,
     bans: Bans,
     admin: AdminService,
     request: Request<v1::RestoreRequest>,
+) -> Result<v1::RestoreReply, Status> {
+    let (metadata, extensions, mut message) = request.into_parts();
+    let record = world::take_record(message.part.get_or_insert_default())?;
+    let attempt = |message, record| {
+        let request = Request::from_parts(metadata.clone(), extensions.clone(), message);
+        restore_once(&copy, &bans, &admin, request, record)
+    };
+    if record.is_none()
+        || !world::lacks_record(&*copy.world().store().latest().await.map_err(status)?)
+    {
+        return attempt(message, None).await;
+    }
+    let step = world::step(&copy).await?;
+    let mut reply = match attempt(message.clone(), record).await {
+        // With the record the leader has begun to change documents itself.
+        Err(_) if !world::lacks_record(&copy.world().stored()) => {
+            sleep(CATCH_UP_TIME).await;
+            attempt(message, None).await?
+        }
+        first => first?,
+    };
+    reply.steps.insert(0, step);
+    if reply.is_restored {
+        reply.warnings.push(world::advice(&copy));
+    }
+    Ok(reply)
+}
+
+/// Restores the znodes in a request, after the `record` of a world.
+async fn restore_once(
+    copy: &LocalCopy,
+    bans: &Bans,
+    admin: &AdminService,
+    request: Request<v1::RestoreRequest>,
+    record: Option<WorldRecord>,
 ) -> Result<v1::RestoreReply, Status> {
     let (
         metadata,
@@ -50,8 +89,8 @@ pub(super) async fn restore(
             .filter(|znode| znode.path == IDENTITY_PATH)
             .cloned(),
     );
-    let mut plan = plan(&copy, &bans, &admin, backup, force).await?;
-    let mut reply = check(&copy, &admin, &plan).await?;
+    let mut plan = plan(copy, bans, admin, backup, force).await?;
+    let mut reply = check(copy, admin, &plan).await?;
     if plan.replaces_data() && !force {
         return Ok(reply);
     }
@@ -59,6 +98,9 @@ pub(super) async fn restore(
         .restore_identity(&identity)
         .await
         .map_err(status)?;
+    if let Some(record) = record {
+        world::store(copy, &record).await?;
+    }
     if let Some(limits) = plan.limits() {
         copy.store().reserve_history(limits).await.map_err(status)?;
         let apply = v1::ApplyRequest {
@@ -90,6 +132,8 @@ pub(super) async fn restore(
         bans.store().change(puts(missing_bans)).await,
         "bans",
     )?);
+    let accepted = copy.editions().accept_restore().await;
+    accepted.map_err(|status| incomplete(status.message()))?;
     info!(
         steps = reply.steps.len(),
         force,
@@ -138,17 +182,26 @@ async fn plan(
         )));
     }
     let (_, fleet) = read_fleet(copy, bans, admin).await?;
+    let stored = copy.world().stored();
     // A large backup would delay the daemon's tick.
     let planned = spawn_blocking(move || {
-        let contents = Contents::parse(&backup.znodes).map_err(Status::invalid_argument)?;
-        Plan::new(
+        let mut contents = Contents::parse(&backup.znodes).map_err(Status::invalid_argument)?;
+        let source = world::followed_source(&stored).filter(|_| contents.leave_to_source(&fleet));
+        let mut plan = Plan::new(
             &contents,
             (backup.taken_at_ms, unix_ms()),
             &fleet,
             is_forced,
             splits::base,
         )
-        .map_err(Status::failed_precondition)
+        .map_err(Status::failed_precondition)?;
+        plan.warnings.extend(source.map(|source| {
+            format!(
+                "this region keeps the files, API keys and overrides that it has from {source}; to change them, \
+                 restore a backup there"
+            )
+        }));
+        Ok(plan)
     });
     planned
         .await

@@ -17,7 +17,7 @@ use weir_proto::{
 use weir_system::unix_time;
 use weir_tls::Role;
 
-use super::restore::restore;
+use super::{restore::restore, world};
 use crate::{
     bans::Bans,
     requests::{LocalCopy, status},
@@ -70,7 +70,8 @@ impl Backups for BackupsService {
         request: Request<v1::TakeBackupRequest>,
     ) -> Result<Response<Self::TakeStream>, Status> {
         let (copy, bans) = self.permitted(&request)?;
-        let (znodes, _) = read_fleet(copy, bans, &self.admin).await?;
+        let (mut znodes, _) = read_fleet(copy, bans, &self.admin).await?;
+        znodes.extend(world::entry(copy).await?);
         info!(znodes = znodes.len(), "backup taken");
         let since_1970 = unix_time();
         let backup = v1::Backup {

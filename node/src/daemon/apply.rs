@@ -86,6 +86,10 @@ impl Daemon {
             let _ = reply_to.send(Reply::Refused(Status::failed_precondition(reason)));
             return;
         }
+        match self.check_portions(&request.document, &policy) {
+            Ok(of_portion) => warnings.extend(of_portion),
+            Err(status) => return drop(reply_to.send(Reply::Refused(status))),
+        }
         warnings.extend(need.and_then(|need| self.absent_readers(&need)));
         let current = self.enforcement.policy_version();
         let changes = change_list(&authored_policy(&self.enforcement), &policy);

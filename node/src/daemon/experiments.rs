@@ -12,10 +12,12 @@ use weir_model::{Policy, experiment::Record};
 
 use super::enforcement::Enforcement;
 
-/// Returns the limits in force as their author wrote them, without those of arms.
+/// Returns the limits in force as their author wrote them, without those of arms and with whole worldwide limits.
 pub(super) fn authored_policy(enforcement: &Enforcement) -> Cow<'_, Policy> {
     match enforcement.policy() {
-        Some(active) if active.policy.splits().is_empty() => Cow::Borrowed(&active.policy),
+        Some(active) if splits::base(&active.text).len() == active.text.len() => {
+            Cow::Borrowed(&active.policy)
+        }
         Some(active) => {
             Cow::Owned(weir_language::parse(splits::base(&active.text)).unwrap_or_default())
         }

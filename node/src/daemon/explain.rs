@@ -15,7 +15,7 @@ use super::{
     arms,
     lists::Lists,
     observation::{self, DroppedPacket, key_of, prefix_of},
-    sums::is_endless,
+    sums::{is_endless, world_budget},
     view::View,
 };
 
@@ -146,6 +146,7 @@ impl View<'_> {
             block: Some(limit.is_block()),
             passes_replies: limit.matches.replies == Replies::Pass,
             budget: limit.scale.tokens_per_second(limit.budget.rate),
+            world: world_budget(limit),
             offered_by_all: limit
                 .scale
                 .tokens_per_second(self.enforcement.rates(limit.id).offered),

@@ -478,7 +478,7 @@ fn excess_ratio(limit: &Limit, envelope_rates: &HashMap<LimitId, u64>) -> f64 {
     if !limit.is_leased() {
         return 0.0;
     }
-    (total as f64 / limit.budget.rate.0 as f64 - 1.0).max(0.0)
+    (total as f64 / limit.budget.rate.0.max(1) as f64 - 1.0).max(0.0)
 }
 
 #[cfg(test)]

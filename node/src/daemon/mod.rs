@@ -83,6 +83,7 @@ use outages::OutageTracker;
 use thread_time::ThreadTime;
 use traffic_history::TrafficHistory;
 use view::View;
+use world::PacketPortion;
 
 /// A host alone needs only one incarnation: its leader ends with the daemon.
 const EMBEDDED_INCARNATION: Incarnation = Incarnation(1);
@@ -100,6 +101,7 @@ pub struct Daemon {
     gates: Option<Leases>,
     /// `None` on a host alone.
     experiments: Option<Follower>,
+    packet_portion: PacketPortion,
     clock: HostClock,
     /// The trial on a host alone.
     local_trial: Option<Countdown>,
@@ -187,6 +189,7 @@ impl Daemon {
             attachments,
             gates: None,
             experiments: None,
+            packet_portion: PacketPortion::default(),
             clock: HostClock::default(),
             local_trial: None,
             last_maintenance: Instant::now(),
@@ -368,7 +371,11 @@ impl Daemon {
                 }
             }
             DaemonEvent::ToNode(message) => self.receive(message),
-            DaemonEvent::Request(request) => self.handle_request(request),
+            DaemonEvent::Request(request) => {
+                if let Some(request) = self.packet_portion.defer(request) {
+                    self.handle_request(request);
+                }
+            }
             DaemonEvent::Bans => self.bans.step(self.enforcement.dataplane_mut()),
             DaemonEvent::ClockCheck => {}
             DaemonEvent::Stop => self.coordination.begin_stop(now),

@@ -126,6 +126,14 @@ fn fails_open(limit: &Limit, lease_left: Duration) -> bool {
         && lease_left.is_zero()
 }
 
+pub(super) fn world_budget(limit: &Limit) -> Option<v1::WorldBudget> {
+    limit.portion.map(|portion| v1::WorldBudget {
+        rate: limit.scale.tokens_per_second(portion.whole.rate),
+        burst: limit.scale.tokens(portion.whole.burst),
+        percent: portion.percent,
+    })
+}
+
 pub(super) fn limit_row(limit: &Limit, sums: &Sums) -> v1::LimitRow {
     v1::LimitRow {
         name: limit.name.clone(),
@@ -140,6 +148,7 @@ pub(super) fn limit_row(limit: &Limit, sums: &Sums) -> v1::LimitRow {
         nodes: sums.nodes,
         per: limit.per.map(Into::into),
         block: Some(limit.is_block()),
+        world: world_budget(limit),
         ..v1::LimitRow::default()
     }
 }

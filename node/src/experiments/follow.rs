@@ -13,6 +13,7 @@ use weir_coord::zookeeper::{
 };
 use weir_language::{
     experiment::{Documents, Standing, with_arms},
+    portion::unstamped,
     splits,
 };
 use weir_model::{
@@ -73,8 +74,8 @@ impl Follower {
             return;
         }
         self.stop();
-        let has_arms =
-            limits.is_some_and(|limits| splits::base(&limits.text).len() < limits.text.len());
+        let has_arms = limits
+            .is_some_and(|limits| splits::base(&limits.text).len() < unstamped(&limits.text).len());
         let is_needed = has_arms || self.records().iter().any(|one| one.phase.is_live());
         let zookeeper = zookeeper.clone();
         let task = tokio::spawn(async move {
@@ -175,5 +176,8 @@ fn plan(records: Vec<Record>, in_force: &InForce) -> (Vec<(Record, Phase)>, Opti
             }
         }
     }
-    (ends, (limits != in_force.limits).then_some(limits))
+    (
+        ends,
+        (limits != unstamped(&in_force.limits)).then_some(limits),
+    )
 }

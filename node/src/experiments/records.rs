@@ -6,7 +6,7 @@ use tokio::time::{sleep, timeout};
 use tonic::Status;
 use weir_coord::zookeeper::{PolicyError, RequestsStore};
 use weir_experiment_host::commands;
-use weir_language::experiment::with_arms;
+use weir_language::{experiment::with_arms, portion::unstamped};
 use weir_model::experiment::Record;
 use weir_system::in_background;
 
@@ -32,7 +32,7 @@ pub(super) async fn find(store: &RequestsStore, name: &str) -> Result<Record, St
 pub(super) async fn wait_for_arms(store: &RequestsStore, changed: &Record) -> Option<String> {
     let is_settled = async || {
         let records = store.experiments().await.ok()?.records;
-        let limits = store.in_force().await.ok()?.limits;
+        let limits = unstamped(&store.in_force().await.ok()?.limits).to_owned();
         Some(in_background(move || with_arms(&limits, &records) == Ok(limits)).await)
     };
     let settled = timeout(ARMS_TIMEOUT, async {

@@ -48,6 +48,7 @@ use crate::{
     home::{self, SavedHome},
     judging::{Judging, PendingTallies},
     privileges::Unprivileged,
+    replication::{copy_bans, copy_documents},
     requests::{LocalCopy, follow_strict_since},
     rpc::MAX_WAITING_REQUESTS,
     serve::{
@@ -292,17 +293,24 @@ async fn run(
     let store = session.as_ref().map(|(zookeeper, _)| zookeeper.requests());
     let world = (store.clone())
         .map(|store| World::start(store, &config.state_dir, &config.fleet, security.clone()));
+    if let Some(((zookeeper, _), world)) = session.as_ref().zip(world.as_ref()) {
+        zookeeper.stamp_with(world.store().clone(), weir_language::portion::stamped);
+    }
     let host = BanHost {
         fleet: &config.fleet,
         name: &config.node.name,
         state_dir: &config.state_dir,
         management: &config.management,
+        world: world.clone(),
     };
     let mut inherited = enforcement.inherited_bans();
     if let Some(held) = inherited.held.as_mut().filter(|_| has_foreign_bans) {
         held.clear();
     }
     let bans = Bans::start(host, store.clone(), inherited).await;
+    if let Some(world) = &world {
+        tokio::spawn(copy_bans(world.clone(), bans.clone()));
+    }
     let copy = store
         .zip(world)
         .map(|(store, world)| LocalCopy::start(store, &config.state_dir, world));
@@ -396,6 +404,7 @@ async fn run(
                 keepers,
             ));
             if let Some(copy) = copy.clone() {
+                tokio::spawn(copy_documents(copy.clone(), request_sender.clone()));
                 tokio::spawn(follow_strict_since(copy, fleet.strict_since()));
             }
             fleet.remember_term(known_term);

@@ -26,6 +26,8 @@ use crate::zookeeper::{
 
 /// Maximum length of a path. A backup with a longer one is refused.
 const MAX_PATH_BYTES: usize = 4_096;
+/// Room for the portion of a region behind the largest limits document.
+const STAMP_BYTES: usize = 16;
 /// The highest version in a backup, which is ZooKeeper's highest sequence number.
 const MAX_VERSION: PolicyVersion = PolicyVersion(i32::MAX as u64);
 
@@ -107,7 +109,12 @@ impl Contents {
             if !paths.contains(parent) || !paths.insert(path) {
                 return Err(format!("{path:?} is repeated, or lacks its parent"));
             }
-            if znode.data.len() > RECORD_BYTES_MAX {
+            let stamp = if parent == path::POLICY {
+                STAMP_BYTES
+            } else {
+                0
+            };
+            if znode.data.len() > RECORD_BYTES_MAX + stamp {
                 return Err(format!("{path:?} has more than {RECORD_BYTES_MAX} bytes"));
             }
             contents
@@ -117,6 +124,24 @@ impl Contents {
         contents.limits.check("limits file")?;
         contents.requests.check("requests file")?;
         Ok(contents)
+    }
+
+    /// Drops the data that `fleet` has from the source of its world. Returns true if it has any.
+    ///
+    /// A restore writes the requests file after keys and overrides, so a second one still completes an interrupted one.
+    pub fn leave_to_source(&mut self, fleet: &Self) -> bool {
+        let [has_limits, has_requests] =
+            [&fleet.limits, &fleet.requests].map(|versions| versions.in_force.0 > 0);
+        if has_limits {
+            self.limits = Versions::default();
+        }
+        if has_requests {
+            self.requests = Versions::default();
+            self.keys.clear();
+            self.keys_age = Age::default();
+            self.overrides = SavedTable::default();
+        }
+        has_limits || has_requests
     }
 
     /// Adds a znode. Returns `None` if it is malformed.

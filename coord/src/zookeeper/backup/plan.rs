@@ -348,6 +348,7 @@ impl Plan {
             .unwrap_or_default();
         let mut added = BTreeSet::new();
         let mut taken = 0;
+        let authored = document.authored;
         for (version, stored) in backup.stored.range(oldest..) {
             let origin = (
                 path::origin_in(document.directory, *version),
@@ -360,7 +361,7 @@ impl Plan {
                         .extend([(path, stored.text.clone().into_bytes()), origin]);
                     added.insert(*version);
                 }
-                Some(present) if present.text != stored.text => taken += 1,
+                Some(present) if authored(&present.text) != authored(&stored.text) => taken += 1,
                 // Nodes do not know the author of a version that they store again.
                 Some(present) if present.origin.is_recovered => self.overwritten.push(origin),
                 _ => {}

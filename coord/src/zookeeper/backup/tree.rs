@@ -4,7 +4,7 @@ use futures::future::try_join_all;
 use weir_model::PolicyVersion;
 use weir_proto::{
     admin::v1::Znode,
-    backup::{BackupError, MAX_BACKUP_BYTES, MAX_ZNODES, groups},
+    backup::{BackupError, MAX_BACKUP_BYTES, MAX_ZNODES, WORLD_RECORD, groups},
 };
 use zookeeper_client::{Client, Error, MultiReadResult, Stat};
 
@@ -27,6 +27,8 @@ const LEFT_OUT: [&str; 7] = [
     path::ROSTER,
     path::TERM,
 ];
+/// The state of a region, whose places may have moved since. The node puts only its record into a backup.
+const OF_WORLD: [&str; 2] = [path::WORLD, WORLD_RECORD];
 /// The entry of a backup with a fence above all that were given out. ZooKeeper has no such znode.
 pub(super) const HIGHEST_FENCE: &str = "/highest-fence";
 /// Number of requests without data that are under way at once. A server takes 1,000 from all its clients.
@@ -37,7 +39,7 @@ const MAX_ATTEMPTS: usize = 3;
 /// Returns true if a path has no place in a backup.
 pub(super) fn is_left_out(path: &str) -> bool {
     let top = path.split('/').nth(1).unwrap_or_default();
-    LEFT_OUT.iter().any(|one| one[1..] == *top) || HOLDER_ZNODES.contains(&top)
+    LEFT_OUT.iter().chain(&OF_WORLD).any(|one| one[1..] == *top) || HOLDER_ZNODES.contains(&top)
 }
 
 impl RequestsStore {

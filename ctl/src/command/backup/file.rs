@@ -9,7 +9,7 @@ use thiserror::Error;
 use weir_language::FileKind;
 use weir_proto::{
     admin::v1::{Backup, Znode},
-    backup::MAX_BACKUP_BYTES,
+    backup::{MAX_BACKUP_BYTES, WORLD_RECORD},
 };
 
 /// Maximum size of a file: the largest backup, with room for escapes. A larger one is neither written nor read.
@@ -18,7 +18,9 @@ const _: () = assert!(MAX_FILE_BYTES >= 2 * MAX_BACKUP_BYTES as u64);
 /// The value of `format`, which tells a backup from other JSON.
 const FORMAT: &str = "weir backup";
 /// The version of the format. It changes if older versions of Weir would restore a file wrongly.
-const VERSION: u64 = 1;
+const VERSION: u64 = 2;
+/// The version of a backup without the record of a world, which older versions of Weir can restore.
+const VERSION_WITHOUT_WORLD: u64 = 1;
 const NOTICE: &str = "This file contains secrets: the seeds of counters and experiments, and the hashes of API keys.";
 
 /// The reason why a text is not restored. It quotes nothing, since that could be a secret.
@@ -73,9 +75,14 @@ struct Entry {
 /// Returns the text of the file.
 pub(super) fn encode(backup: Backup) -> String {
     let sha256 = checksum(NOTICE, &backup);
+    let has_world = backup.znodes.iter().any(|znode| znode.path == WORLD_RECORD);
     let content = Content {
         format: FORMAT.to_owned(),
-        version: VERSION,
+        version: if has_world {
+            VERSION
+        } else {
+            VERSION_WITHOUT_WORLD
+        },
         notice: NOTICE.to_owned(),
         fleet: backup.fleet,
         taken_at_ms: backup.taken_at_ms,
@@ -98,7 +105,7 @@ pub(super) fn decode(text: &str) -> Result<Backup, FileError> {
     let head: Head = serde_json::from_str(text).map_err(malformed)?;
     match head.version {
         _ if head.format.as_deref() != Some(FORMAT) => return Err(FileError::Foreign),
-        Some(VERSION) => {}
+        Some(VERSION_WITHOUT_WORLD | VERSION) => {}
         Some(version) if version > VERSION => return Err(FileError::Newer(version)),
         _ => return Err(FileError::Changed),
     }
@@ -240,8 +247,8 @@ mod tests {
             (r#"{"version":1}"#.to_owned(), FileError::Foreign),
             (FIRST.replace("edge", "core"), FileError::Changed),
             (
-                FIRST.replace(r#""version":1"#, r#""version":2,"more":[]"#),
-                FileError::Newer(2),
+                FIRST.replace(r#""version":1"#, r#""version":3,"more":[]"#),
+                FileError::Newer(3),
             ),
             (
                 FIRST.replacen(',', ";", 1),

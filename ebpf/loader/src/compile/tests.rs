@@ -43,6 +43,8 @@ fn limit(name: &str, to: Vec<Prefix>, from: Vec<Prefix>) -> Limit {
         on_expiry: policy::OnExpiry::Floor,
         prefers_known: false,
         ban_for: None,
+        is_worldwide: false,
+        portion: None,
     }
 }
 

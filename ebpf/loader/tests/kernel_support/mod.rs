@@ -343,6 +343,8 @@ pub fn limit(name: &str) -> Limit {
         on_expiry: OnExpiry::Floor,
         prefers_known: false,
         ban_for: None,
+        is_worldwide: false,
+        portion: None,
     }
 }
 

@@ -1,5 +1,10 @@
 //! The daemon's part in a world: it puts the region's portion in force, and reports when a lowered one holds (rule 25).
 
+mod packets;
+mod requests;
+
+pub(super) use packets::PacketPortion;
+
 use super::Daemon;
 use crate::world::{Surroundings, World};
 
@@ -14,8 +19,8 @@ impl Daemon {
             return;
         };
         let stored = world.stored();
-        let packets: Result<(), String> = Ok(()); // PACKETS: self.enforce_packet_portion(&stored)
-        let requests: Result<(), String> = Ok(()); // REQUESTS: self.enforce_request_portion(&stored)
+        let packets = self.enforce_packet_portion(&stored);
+        let requests = self.enforce_request_portion(&stored);
         let Some(fleet) = self.coordination.fleet() else {
             return;
         };
