@@ -9,7 +9,12 @@ use weir_testkit::{Ran, program};
 use crate::requests::support::weir_in;
 
 /// Valid files, each with a part of its advice. A `7` stands where an `x` is an error.
-const FILES: [(FileKind, &str, &str); 8] = [
+const FILES: [(FileKind, &str, &str); 9] = [
+    (
+        FileKind::Regions,
+        "version = 1\nsource = 'a'\n[[region]]\nname = 'a'\nportion = '70%'\nnodes = 'a:1'\n[[region]]\nname = 'b'\nportion = '30%'\nnodes = 'b:1'\n",
+        "`weir apply FILE` in each",
+    ),
     (
         FileKind::Packets,
         "version = 2\n[[limit]]\nname = 'a'\nproto = 'udp'\nrate = '7k packets/s'\n",
@@ -132,9 +137,9 @@ fn check_names_a_program_that_is_not_installed() {
 fn a_command_names_the_kind_of_a_wrong_file_and_its_command() {
     let directory = files();
     for (command, code, taken) in [
-        ("apply", 1, "packets requests"),
-        ("apply --to 10%", 1, "packets requests"),
-        ("diff", 1, "packets requests"),
+        ("apply", 1, "packets requests regions"),
+        ("apply --to 10%", 1, "packets requests regions"),
+        ("diff", 1, "packets requests regions"),
         ("replay", 1, "packets requests"),
         ("experiment start", 1, "experiment"),
         ("experiment plan", 1, "experiment"),

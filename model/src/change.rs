@@ -3,7 +3,10 @@
 use alloc::{format, string::String, string::ToString, vec::Vec};
 use core::fmt::Display;
 
-use crate::policy::{Cost, FleetSettings, Limit, Policy, PortRange, TcpFlags};
+use crate::{
+    policy::{Cost, FleetSettings, Limit, Policy, PortRange, TcpFlags},
+    world::scope_name,
+};
 
 /// The name under which changes of the fleet's settings are listed among the limits. It is not a
 /// valid name of a limit.
@@ -102,7 +105,7 @@ fn fleet_settings(fleet: &FleetSettings) -> [(&'static str, String); 5] {
 
 /// Returns the settings of a limit by key: always the same keys in the same order. A setting that
 /// the limit does not have is empty.
-fn settings(limit: &Limit) -> [(&'static str, String); 27] {
+fn settings(limit: &Limit) -> [(&'static str, String); 28] {
     let unit = match limit.cost {
         Cost::Bits => "bit",
         cost => cost.name(),
@@ -175,6 +178,7 @@ fn settings(limit: &Limit) -> [(&'static str, String); 27] {
         ("mode", limit.mode.name().to_string()),
         ("prefer", prefer.to_string()),
         ("ban_for", ban_for.unwrap_or_default()),
+        ("scope", scope_name(limit.is_worldwide).to_string()),
     ]
 }
 

@@ -1,14 +1,17 @@
 //! `weir check`.
 
 mod other_kinds;
+mod regions_file;
 
 use std::{fmt::Write as _, process::ExitCode};
 
 use serde::Serialize;
-use weir_language::{Draft, FileKind, Outcome, Problem, Severity, experiment, requests};
+use weir_language::{Draft, FileKind, Outcome, Problem, Severity, experiment, regions, requests};
 use weir_model::{
     Amount, Cost, Limit, Policy,
+    names::join_names,
     policy::{Fragments, Mode, OnExpiry, Promise, Unparsed},
+    world::{RegionsFile, scope_name},
 };
 use weir_proto::admin::v1;
 
@@ -21,37 +24,93 @@ use crate::{
     view::{Key, Summary},
 };
 
+/// Maximum number of files in one command, which keeps all in memory.
+const MAX_FILES: usize = 64;
 /// Maximum number of errors on the screen. The last line counts all, and `--json` has all.
 const MAX_PRINTED_ERRORS: usize = 100;
 const ONLY_REQUEST_LIMITS: &str = "its limits count requests, so this is a requests file, which `weir apply` refuses without a route or an action; \
     a packet limit has a rate like \"100 packets/s\"";
 
-/// Prints the problems of a file, or the limits of a valid one.
+/// The destination of the results.
+enum Output {
+    Text,
+    Json,
+    /// The reports of several files, which are printed as one object.
+    JsonList(Vec<serde_json::Value>),
+}
+
+/// A file that has been read.
+struct Input<'f> {
+    file: &'f Source,
+    kind: FileKind,
+    text: String,
+}
+
+/// Prints the problems of each file, or the limits of a valid one.
 pub(super) fn run(
-    file: &Source,
+    files: &[Source],
     requests: Option<&Source>,
     json: bool,
 ) -> anyhow::Result<ExitCode> {
-    let (kind, text) = match read(file) {
-        Ok(read) => read,
+    let inputs = match read_all(files, requests.is_some()) {
+        Ok(inputs) => inputs,
         Err(error) => {
             eprintln!("weir: {error}");
             return Ok(ExitCode::from(WRONG_USAGE));
         }
     };
-    if requests.is_some() && kind != FileKind::Experiment {
-        eprintln!(
-            "weir: --requests is for experiment files, and {file} is {}",
+    let world = inputs.iter().find(|input| input.kind == FileKind::Regions);
+    let world = world.and_then(|input| regions::check(&input.text).value);
+    let output = &mut match (json, files) {
+        (false, _) => Output::Text,
+        (true, [_]) => Output::Json,
+        (true, _) => Output::JsonList(Vec::new()),
+    };
+    let mut are_valid = true;
+    for (index, Input { file, kind, text }) in inputs.into_iter().enumerate() {
+        if index > 0 && !json {
+            println!();
+        }
+        are_valid &= match kind {
+            FileKind::Packets => run_for_packets(file, &text, world.as_ref(), output),
+            FileKind::Requests => run_for_requests(file, &text, world.as_ref(), output),
+            FileKind::Regions => regions_file::run(file, &text, output),
+            FileKind::Experiment => run_for_experiment(file, &text, requests, output),
+            _ => run_for_other(file, kind, text, output),
+        }?;
+    }
+    if let Output::JsonList(reports) = output {
+        print_json(&serde_json::json!({ "ok": are_valid, "files": reports }))?;
+    }
+    Ok(if are_valid {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::from(FAILED)
+    })
+}
+
+/// Reads the files, and checks that they can be checked together.
+fn read_all(files: &[Source], has_requests: bool) -> anyhow::Result<Vec<Input<'_>>> {
+    anyhow::ensure!(
+        files.len() <= MAX_FILES,
+        "there are {} files, expected at most {MAX_FILES}",
+        files.len()
+    );
+    let mut inputs: Vec<Input<'_>> = Vec::new();
+    for file in files {
+        let (kind, text) = read(file)?;
+        anyhow::ensure!(
+            !has_requests || kind == FileKind::Experiment,
+            "--requests is for experiment files, and {file} is {}",
             kind.title()
         );
-        return Ok(ExitCode::from(WRONG_USAGE));
+        anyhow::ensure!(
+            kind != FileKind::Regions || inputs.iter().all(|earlier| earlier.kind != kind),
+            "{file} is a second regions file; check one world at a time"
+        );
+        inputs.push(Input { file, kind, text });
     }
-    match kind {
-        FileKind::Packets => run_for_packets(file, &text, json),
-        FileKind::Requests => run_for_requests(file, &text, json),
-        FileKind::Experiment => run_for_experiment(file, &text, requests, json),
-        _ => run_for_other(file, kind, text, json),
-    }
+    Ok(inputs)
 }
 
 /// Returns the kind of a file, and its text. A file without any sign of its kind counts as packet limits.
@@ -74,18 +133,23 @@ fn run_for_other(
     file: &Source,
     kind: FileKind,
     text: String,
-    json: bool,
-) -> anyhow::Result<ExitCode> {
+    output: &mut Output,
+) -> anyhow::Result<bool> {
     let outcome = other_kinds::check(file, kind, text)?;
     let report = || {
         let problems = Vec::from_iter(outcome.problems.iter().map(ProblemReport::of));
         serde_json::json!({ "file": file.to_string(), "document": kind.name(), "ok": outcome.value.is_some(), "problems": problems })
     };
-    print(file, &outcome, json.then(report), String::clone)
+    print(file, &outcome, output, report, String::clone)
 }
 
 /// Checks a packet limits file.
-fn run_for_packets(file: &Source, text: &str, json: bool) -> anyhow::Result<ExitCode> {
+fn run_for_packets(
+    file: &Source,
+    text: &str,
+    world: Option<&RegionsFile>,
+    output: &mut Output,
+) -> anyhow::Result<bool> {
     let Draft {
         outcome,
         document,
@@ -101,14 +165,22 @@ fn run_for_packets(file: &Source, text: &str, json: bool) -> anyhow::Result<Exit
             .problems
             .extend(weir_language::expiry_notes(text, policy));
     }
+    check_further(&mut outcome, |policy| {
+        regions::packet_problems(world, text, policy)
+    });
     let report = || Report::of(file, &outcome);
-    print(file, &outcome, json.then(report), |policy| {
+    print(file, &outcome, output, report, |policy| {
         summary(policy, is_for_fleet)
     })
 }
 
 /// Does the same for a requests file. A fleet accepts all that `weir gate` does.
-fn run_for_requests(file: &Source, text: &str, json: bool) -> anyhow::Result<ExitCode> {
+fn run_for_requests(
+    file: &Source,
+    text: &str,
+    world: Option<&RegionsFile>,
+    output: &mut Output,
+) -> anyhow::Result<bool> {
     let mut outcome = requests::check(text, requests::Scope::Fleet);
     if outcome.value.is_some() && text.len() as u64 > MAX_FLEET_BYTES {
         outcome.problems.push(too_large(text.len(), "weir gate"));
@@ -122,6 +194,9 @@ fn run_for_requests(file: &Source, text: &str, json: bool) -> anyhow::Result<Exi
             .problems
             .extend(other_kinds::beside_requests(file, content));
     }
+    check_further(&mut outcome, |content| {
+        regions::request_problems(world, text, content)
+    });
     let report = || RequestsReport {
         file: file.to_string(),
         document: "requests",
@@ -129,7 +204,7 @@ fn run_for_requests(file: &Source, text: &str, json: bool) -> anyhow::Result<Exi
         problems: outcome.problems.iter().map(ProblemReport::of).collect(),
         content: outcome.value.as_ref().map(Summary::of).unwrap_or_default(),
     };
-    print(file, &outcome, json.then(report), |requests| {
+    print(file, &outcome, output, report, |requests| {
         Summary::of(requests).to_string()
     })
 }
@@ -139,8 +214,8 @@ fn run_for_experiment(
     file: &Source,
     text: &str,
     requests: Option<&Source>,
-    json: bool,
-) -> anyhow::Result<ExitCode> {
+    output: &mut Output,
+) -> anyhow::Result<bool> {
     let requests = requests.map(valid_requests).transpose()?;
     let documents = requests.as_deref().map(experiment::Documents::of_requests);
     let outcome = experiment::check(text, documents.as_ref());
@@ -160,7 +235,7 @@ fn run_for_experiment(
             "`weir experiment start FILE --dry-run` checks its arms against the files in force.\n"
         }
     };
-    print(file, &outcome, json.then(report), |experiment| {
+    print(file, &outcome, output, report, |experiment| {
         described(experiment) + advice
     })
 }
@@ -175,33 +250,42 @@ fn valid_requests(file: &Source) -> anyhow::Result<String> {
     Ok(text)
 }
 
-/// Prints the report if there is one, and otherwise the problems and the summary.
-fn print<T>(
+/// Adds the problems that `check` finds in valid content. An error among them makes it invalid.
+fn check_further<T>(outcome: &mut Outcome<T>, check: impl FnOnce(&T) -> Vec<Problem>) {
+    let problems = outcome.value.as_ref().map(check).unwrap_or_default();
+    if problems.iter().any(|one| one.severity == Severity::Error) {
+        outcome.value = None;
+    }
+    outcome.problems.extend(problems);
+}
+
+/// Prints the report for `--json`, and otherwise the problems and the summary. Returns true if the file is valid.
+fn print<T, R: Serialize>(
     file: &Source,
     outcome: &Outcome<T>,
-    report: Option<impl Serialize>,
+    output: &mut Output,
+    report: impl FnOnce() -> R,
     summary: impl FnOnce(&T) -> String,
-) -> anyhow::Result<ExitCode> {
-    if let Some(report) = report {
-        print_json(&report)?;
-    } else {
-        let mut errors = 0;
-        for problem in &outcome.problems {
-            errors += usize::from(problem.severity == Severity::Error);
-            if errors > MAX_PRINTED_ERRORS {
-                break;
+) -> anyhow::Result<bool> {
+    match output {
+        Output::Json => print_json(&report())?,
+        Output::JsonList(reports) => reports.push(serde_json::to_value(report())?),
+        Output::Text => {
+            let mut errors = 0;
+            for problem in &outcome.problems {
+                errors += usize::from(problem.severity == Severity::Error);
+                if errors > MAX_PRINTED_ERRORS {
+                    break;
+                }
+                println!("{file}:{problem}");
             }
-            println!("{file}:{problem}");
-        }
-        match &outcome.value {
-            Some(content) => println!("{}{file}: ok", summary(content)),
-            None => println!("{}", verdict(file, &outcome.problems)),
+            match &outcome.value {
+                Some(content) => println!("{}{file}: ok", summary(content)),
+                None => println!("{}", verdict(file, &outcome.problems)),
+            }
         }
     }
-    Ok(match outcome.value {
-        Some(_) => ExitCode::SUCCESS,
-        None => ExitCode::from(FAILED),
-    })
+    Ok(outcome.value.is_some())
 }
 
 /// Reads this host's copy of a prefix list.
@@ -287,7 +371,9 @@ fn summary(policy: &Policy, is_for_fleet: bool) -> String {
     let members = policy.fleet.max_members;
     let mut text = table.to_string();
     let has_keys = policy.limits.iter().any(|limit| limit.per.is_some());
-    if is_for_fleet || has_keys {
+    let worldwide = policy.limits.iter().filter(|limit| limit.is_worldwide);
+    let worldwide = join_names(worldwide.map(|limit| &limit.name));
+    if is_for_fleet || has_keys || worldwide.is_some() {
         text.push('\n');
     }
     if is_for_fleet {
@@ -299,6 +385,12 @@ fn summary(policy: &Policy, is_for_fleet: bool) -> String {
     }
     if has_keys {
         text += "RATE and BURST of a limit with PER are those of one prefix.\n";
+    }
+    if let Some(names) = worldwide {
+        let _ = writeln!(
+            text,
+            "Each region has its portion of the worldwide limits: {names}."
+        );
     }
     text
 }
@@ -404,6 +496,7 @@ struct Row {
     prefer: Option<&'static str>,
     /// The longest time by which a ban outlasts the excess of a key; `None` if the limit bans nobody.
     ban_for_seconds: Option<f64>,
+    scope: &'static str,
 }
 
 #[derive(Serialize)]
@@ -442,6 +535,7 @@ impl Row {
             fragments: limit.matches.fragments,
             prefer: limit.prefers_known.then_some("known"),
             ban_for_seconds: limit.ban_for.map(|time| time.as_secs_f64()),
+            scope: scope_name(limit.is_worldwide),
         }
     }
 }

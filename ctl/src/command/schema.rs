@@ -10,6 +10,7 @@ pub(super) fn run(kind: SchemaKind, is_one_line: bool) -> anyhow::Result<ExitCod
     let schema = match kind {
         SchemaKind::Requests => include_str!("../../../model/schemas/requests.json"),
         SchemaKind::Packets => include_str!("../../../model/schemas/packets.json"),
+        SchemaKind::Regions => include_str!("../../../model/schemas/regions.json"),
         SchemaKind::Gate => include_str!("../../../model/schemas/gate.json"),
         SchemaKind::Node => include_str!("../../../model/schemas/node.json"),
     };

@@ -74,6 +74,7 @@ struct LimitRow {
     allows: String,
     burst: Option<u32>,
     promise: &'static str,
+    scope: &'static str,
     plans: BTreeMap<String, String>,
     /// The keys that narrow what the limit counts or refuses, in words.
     notes: Vec<String>,
@@ -171,6 +172,7 @@ impl LimitRow {
             allows: limit.describe(limit.allowance),
             burst: is_rate.then(|| limit.allowance.capacity()),
             promise: if limit.is_strict { "strict" } else { "elastic" },
+            scope: weir_model::world::scope_name(limit.is_worldwide),
             plans: plans.collect(),
             notes: notes(limit),
         }

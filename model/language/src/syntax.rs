@@ -12,6 +12,7 @@ use crate::{
     problem::Diagnostic,
     quantity::{self, Fraction, Rate},
     reading::{ParsedValue, Reading},
+    worldwide,
 };
 
 /// Maximum length of a name.
@@ -56,6 +57,8 @@ pub(super) struct LimitText<'d> {
     /// The position of `prefer = "known"`.
     pub(super) prefer: Option<Value<'d>>,
     pub(super) ban_for: Option<Duration>,
+    /// True for `scope = "world"`.
+    pub(super) is_worldwide: bool,
 }
 
 /// Reads a `[[limit]]`; `None` if an error leaves too little to continue.
@@ -115,6 +118,7 @@ pub(super) fn read(mut table: Table<'_>) -> Option<LimitText<'_>> {
     });
     let prefer = table.optional_as("prefer", floods::prefer);
     let ban_for = table.optional_as("ban_for", |value| placed(value, floods::ban_for));
+    let scope = table.optional_as("scope", |value| placed(value, worldwide::read));
     table.misplaced(&[
         ("max_members", "[fleet]"),
         ("unparsed", "[fleet]"),
@@ -131,6 +135,13 @@ pub(super) fn read(mut table: Table<'_>) -> Option<LimitText<'_>> {
             prefer.as_ref().and_then(Option::as_ref),
             ban_for.as_ref().and_then(Option::as_ref),
         );
+    }
+    if let Some(Some(scope)) = &scope
+        && scope.meaning
+    {
+        let promise = promise.as_ref().and_then(Option::as_ref);
+        let promise = promise.map_or(Promise::Strict, |promise| promise.meaning);
+        worldwide::check_packets(&scope.value, blocks, !matches!(per, Some(None)), promise);
     }
     let rate = rate?;
     let burst_tokens = match burst? {
@@ -157,6 +168,7 @@ pub(super) fn read(mut table: Table<'_>) -> Option<LimitText<'_>> {
         mode: mode?,
         prefer: prefer?,
         ban_for: ban_for?.map(|ban_for| ban_for.meaning),
+        is_worldwide: scope?.is_some_and(|scope| scope.meaning),
     })
 }
 

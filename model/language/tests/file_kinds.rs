@@ -3,7 +3,10 @@
 use proptest::{prelude::*, test_runner::RngSeed};
 use weir_language::FileKind;
 
-const SAMPLES: [(&str, FileKind); 24] = [
+const SAMPLES: [(&str, FileKind); 27] = [
+    (include_str!("fixtures/regions.toml"), FileKind::Regions),
+    ("[[regions]]", FileKind::Regions),
+    ("region = 'eu'\nfleet = 'eu'", FileKind::Node),
     (include_str!("fixtures/fleet.toml"), FileKind::Packets),
     (
         "[[limit]]\nproto = 'udp'\nrate = '9 requests/s'",

@@ -23,7 +23,7 @@ fn invalid_keys_of_a_limit_have_errors() {
         // Keys.
         (
             "colour = 1",
-            "5:1: error: unknown key `colour` in [[limit]]; known here: name, to, from, to_file, from_file, except, except_file, replies, proto, icmp_types, length, ports, source_ports, tcp_flags, fragments, per, block, rate, burst, overhead, quic, promise, excess, floor, on_expiry, mode, prefer, ban_for",
+            "5:1: error: unknown key `colour` in [[limit]]; known here: name, to, from, to_file, from_file, except, except_file, replies, proto, icmp_types, length, ports, source_ports, tcp_flags, fragments, per, block, rate, burst, overhead, quic, promise, excess, floor, on_expiry, mode, prefer, ban_for, scope",
         ),
         (
             "brust = \"1k packets\"",

@@ -1,4 +1,4 @@
-//! The JSON Schemas of the requests file and of the packet limits file.
+//! The JSON Schemas of the requests file, the packet limits file and the regions file.
 
 use weir_language::requests::{self, Scope};
 use weir_testkit::Schema;
@@ -21,6 +21,13 @@ fn the_requests_schema_describes_the_keys_of_the_reader() {
 #[test]
 fn the_packets_schema_describes_the_keys_of_the_reader() {
     packets_schema().assert_describes(|text| weir_language::check(text).problems);
+}
+
+#[test]
+fn the_regions_schema_describes_the_keys_of_the_reader() {
+    let schema = Schema::parse("regions", include_str!("../../schemas/regions.json"));
+    schema.assert_describes(|text| weir_language::regions::check(text).problems);
+    assert_eq!(schema.violations(include_str!("fixtures/regions.toml")), "");
 }
 
 #[test]

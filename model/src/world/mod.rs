@@ -23,6 +23,12 @@ pub const MAX_NAME_BYTES: usize = 63;
 /// Maximum length of one of its `nodes`: a name in the DNS, and a port.
 pub const MAX_ADDRESS_BYTES: usize = 260;
 
+/// Returns the `scope` of a limit as in a file.
+#[must_use]
+pub const fn scope_name(is_worldwide: bool) -> &'static str {
+    if is_worldwide { "world" } else { "fleet" }
+}
+
 /// Returns true if a fleet, and so a region, can have this name.
 #[must_use]
 pub fn is_region_name(name: &str) -> bool {

@@ -1,6 +1,6 @@
 //! The state that a change of the requests document drops.
 //!
-//! A gate derives the key of a counter from the limit's name, kind, period and promise, and from the values of
+//! A gate derives the key of a counter from the limit's name, kind, period, promise and scope, and from the values of
 //! `per`. Those values contain the names of the `[[auth]]` and of the route. An API key names its `[[auth]]` too.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -184,6 +184,7 @@ fn cause_of_new_counters(before: &RequestLimit, after: &RequestLimit) -> Option<
         ("`per`", before.per != after.per),
         ("`prefix`", before.prefix != after.prefix),
         ("`promise`", before.is_strict != after.is_strict),
+        ("`scope`", before.is_worldwide != after.is_worldwide),
         (
             "period",
             !has_plans && before.allowance.period() != after.allowance.period(),
@@ -224,6 +225,7 @@ fn customer_naming(auth: &Auth) -> Option<(&str, bool)> {
 fn fresh_start(limit: &RequestLimit) -> String {
     let per: Vec<_> = limit.per.iter().map(Per::to_string).collect();
     let subject = match per.is_empty() {
+        true if limit.is_worldwide => "the world".to_owned(),
         true => "the fleet".to_owned(),
         false => format!("each {}", per.join(" and ")),
     };
@@ -322,6 +324,11 @@ quota = "7 requests/day"
             (r#""phone"]"#, r#""text"]"#, "its `per` changes"),
             ("strict", "elastic", "its `promise` changes"),
             (
+                "promise =",
+                "scope = 'world'\npromise =",
+                "its `scope` changes",
+            ),
+            (
                 r#""customer", "route""#,
                 r#""route", "customer""#,
                 "its `per` changes",
@@ -369,6 +376,7 @@ quota = "7 requests/day"
             ("30 requests", "60 requests"),
             ("600 requests", "900 requests"),
             ("/orders", "/sales"),
+            ("quota = \"30", "scope = 'fleet'\nquota = \"60"),
             (r#""shop""#, r#"["shop", "app"], cookie = "id""#),
             ("api_keys = {}", "api_keys = { basic = true }"),
             (r#""api""#, r#""backend""#),

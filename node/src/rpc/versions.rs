@@ -69,7 +69,9 @@ pub(crate) fn lost_state(before: &Policy, after: &Policy, name: &str) -> Option<
     let id = LimitId::of(name);
     let (old, new) = (before.limit(id)?, after.limit(id));
     Some(v1::StateLoss {
-        message: lost_buckets(old, new).or_else(|| lost_history(old, new))?,
+        message: lost_buckets(old, new)
+            .or_else(|| lost_history(old, new))
+            .or_else(|| replaced_budget(old, new?))?,
         limits: vec![name.to_owned()],
         api_keys: 0,
     })
@@ -98,6 +100,19 @@ fn lost_history(old: &Limit, new: Option<&Limit>) -> Option<String> {
             old.name
         )
     })
+}
+
+/// Describes a change of `scope`, which changes the budget although the numbers stay.
+fn replaced_budget(old: &Limit, new: &Limit) -> Option<String> {
+    let budget = match (old.is_worldwide, new.is_worldwide) {
+        (false, true) => "only its portion of the",
+        (true, false) => "the whole",
+        _ => return None,
+    };
+    Some(format!(
+        "the limit {} counts against a new budget, because its `scope` changes: each region of a world gets {budget} rate and burst",
+        old.name
+    ))
 }
 
 /// Converts an entry of a history. `confirm_within_ms` is the rest of its trial.

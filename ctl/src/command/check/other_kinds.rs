@@ -42,7 +42,7 @@ pub(super) fn check(
         FileKind::Backup => {
             backup::count_znodes(&text).map_err(|error| vec![at_start(Severity::Error, &error)])
         }
-        FileKind::Packets | FileKind::Requests | FileKind::Experiment => {
+        FileKind::Packets | FileKind::Requests | FileKind::Regions | FileKind::Experiment => {
             unreachable!("the caller checks policies")
         }
     };

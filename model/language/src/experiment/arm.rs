@@ -360,7 +360,7 @@ mod tests {
     use crate::Problem;
 
     /// The keys of limits that arms must not change.
-    const FIXED_KEYS: [&str; 12] = [
+    const FIXED_KEYS: [&str; 13] = [
         "name",
         "block",
         "floor",
@@ -373,6 +373,7 @@ mod tests {
         "compressed_prompt",
         "reset",
         "time_zone",
+        "scope",
     ];
 
     /// Returns the keys that a reader asked for, which it lists in its error about an unknown key.

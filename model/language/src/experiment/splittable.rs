@@ -19,6 +19,12 @@ fn aggregate(name: &str) -> String {
     )
 }
 
+fn worldwide(name: &str) -> String {
+    format!(
+        "experiments cannot change limit \"{name}\", since it is worldwide and an experiment runs in one region; apply the change with --confirm-within"
+    )
+}
+
 pub(super) fn other_type(flag: &str, expected: FlagKind, found: FlagKind) -> String {
     format!(
         "the flag \"{flag}\" would change its type: the value is {}, expected {}",
@@ -31,6 +37,9 @@ pub(super) fn other_type(flag: &str, expected: FlagKind, found: FlagKind) -> Str
 pub(super) fn check_packet_limit(name: &str, policies: [&Policy; 2]) -> Result<(), String> {
     let limits = policies.into_iter().flat_map(|policy| &policy.limits);
     for limit in limits.filter(|limit| limit.name == name) {
+        if limit.is_worldwide {
+            return Err(worldwide(name));
+        }
         check_flood_keys(limit)?;
         if limit.per.is_none() {
             return Err(aggregate(name));
@@ -62,6 +71,13 @@ pub(super) fn check_request_change(
             return Err(format!(
                 "experiments cannot change action \"{name}\", since calls have no arms; apply the change with --confirm-within"
             ));
+        }
+        ("limit", _)
+            if request_limits(name, both)
+                .iter()
+                .any(|limit| limit.is_worldwide) =>
+        {
+            return Err(worldwide(name));
         }
         ("limit", _)
             if request_limits(name, both)

@@ -211,6 +211,7 @@ fn of_toml(text: &str) -> Vec<FileKind> {
         || has_any(&root, &NODE_KEYS);
     let is_for_gate = has_any(&root, &GATE_KEYS);
     let is_for_either = !is_for_node && !is_for_gate && has_any(&root, &HOST_KEYS);
+    let is_for_regions = has_any(&root, &["region", "regions", "source"]) && limits.is_none();
     let kinds = [
         (FileKind::Experiment, is_experiment_file(text)),
         (FileKind::Requests, is_for_requests),
@@ -218,6 +219,7 @@ fn of_toml(text: &str) -> Vec<FileKind> {
         (FileKind::Gate, is_for_either),
         (FileKind::Node, is_for_node || is_for_either),
         (FileKind::Gate, is_for_gate),
+        (FileKind::Regions, is_for_regions),
     ];
     kinds
         .into_iter()

@@ -11,6 +11,8 @@ pub enum FileKind {
     Packets,
     /// Routes, actions, flags and their limits.
     Requests,
+    /// The regions of a world.
+    Regions,
     /// An experiment.
     Experiment,
     /// The settings of `weir-node`.
@@ -38,7 +40,7 @@ impl FileKind {
             // over 1 kB each.
             Self::Packets | Self::Requests => 32_000_000,
             // Their longest lists take about 50 kB, and an experiment has to fit a znode.
-            Self::Experiment | Self::Node | Self::Gate => 1_000_000,
+            Self::Regions | Self::Experiment | Self::Node | Self::Gate => 1_000_000,
             Self::Descriptors => 8 << 20,
             Self::PrefixList => MAX_LIST_BYTES,
             // The most keys, with the longest names and scopes.
@@ -53,6 +55,7 @@ impl FileKind {
         match self {
             Self::Packets => "packets",
             Self::Requests => "requests",
+            Self::Regions => "regions",
             Self::Experiment => "experiment",
             Self::Node => "node",
             Self::Gate => "gate",
@@ -70,6 +73,7 @@ impl FileKind {
         match self {
             Self::Packets => "a packet limits file",
             Self::Requests => "a requests file",
+            Self::Regions => "a regions file",
             Self::Experiment => "an experiment file",
             Self::Node => "a node file",
             Self::Gate => "a gate file",
@@ -89,6 +93,7 @@ impl FileKind {
             Self::Requests => {
                 "`weir gate FILE` serves it on this host, and `weir apply FILE` on a fleet"
             }
+            Self::Regions => "`weir apply FILE` in each of its regions joins their fleets",
             Self::Experiment => "`weir experiment start FILE` starts it",
             Self::Node => "`weir-node --config FILE` starts a node with it",
             Self::Gate => {

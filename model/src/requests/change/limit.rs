@@ -10,9 +10,10 @@ use super::{Settings, text, time};
 use crate::{
     change::list,
     requests::{Allowance, AnswerCost, Conditions, RefusalTemplate, RequestLimit},
+    world::scope_name,
 };
 
-pub(super) fn limit(limit: &RequestLimit, routes: &[&str], actions: &[&str]) -> Settings<27> {
+pub(super) fn limit(limit: &RequestLimit, routes: &[&str], actions: &[&str]) -> Settings<28> {
     let RequestLimit {
         name: _,
         // `routes` is empty for a limit on all routes.
@@ -42,6 +43,7 @@ pub(super) fn limit(limit: &RequestLimit, routes: &[&str], actions: &[&str]) -> 
         minimum,
         is_resettable,
         time_zone,
+        is_worldwide,
     } = limit;
     let numbers = |key| text((allowance.key() == key).then(|| limit.describe(*allowance)));
     let amount = |amount: u32| format!("{amount} {}", limit.unit());
@@ -106,6 +108,7 @@ pub(super) fn limit(limit: &RequestLimit, routes: &[&str], actions: &[&str]) -> 
         ("minimum", text(minimum.as_ref())),
         ("reset", text(is_resettable.then_some(true))),
         ("time_zone", text(time_zone.as_ref())),
+        ("scope", scope_name(*is_worldwide).to_string()),
     ]
 }
 

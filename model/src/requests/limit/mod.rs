@@ -76,6 +76,9 @@ pub struct RequestLimit {
     pub is_resettable: bool,
     /// The IANA name of the zone in which its days and months begin. `None` means UTC.
     pub time_zone: Option<String>,
+    /// True for `scope = "world"`: the regions of a world share the limit. Never with [`Allowance::Concurrent`],
+    /// `minimum` or `wait`.
+    pub is_worldwide: bool,
 }
 
 impl RequestLimit {
@@ -109,7 +112,7 @@ impl RequestLimit {
         self.body_fields().next().is_some()
     }
 
-    /// Returns `block_for`, `advertise = false`, `reset` and `time_zone` in words, as far as the limit has them.
+    /// Returns `scope`, `block_for`, `advertise`, `reset` and `time_zone` in words, unless they are the defaults.
     #[must_use]
     pub fn notes(&self) -> Vec<String> {
         let seconds = self
@@ -130,7 +133,11 @@ impl RequestLimit {
             .time_zone
             .as_ref()
             .map(|zone| format!("midnight in {zone}"));
-        [block, hidden, reset, zone].into_iter().flatten().collect()
+        let scope = self.is_worldwide.then(|| "worldwide".into());
+        [scope, block, hidden, reset, zone]
+            .into_iter()
+            .flatten()
+            .collect()
     }
 
     /// Returns true if the limit also applies to requests without a route.

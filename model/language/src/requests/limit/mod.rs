@@ -30,7 +30,7 @@ use super::{
     surprises::REQUESTS_OF_A_PAGE,
     web,
 };
-use crate::{Diagnostic, Severity, Table, Value, quantity, time_zone};
+use crate::{Diagnostic, Severity, Table, Value, quantity, time_zone, worldwide};
 
 const SHORTEST_WAIT: Duration = Duration::from_millis(1);
 const SHORTEST_DROP: Duration = Duration::from_secs(1);
@@ -98,6 +98,7 @@ pub(super) fn read<'d>(
     let is_advertised = if_present(&keys.advertise, Value::boolean);
     let is_resettable = if_present(&keys.reset, Value::boolean);
     let time_zone = if_present(&keys.time_zone, |value| value.parsed(zone_name));
+    let is_worldwide = if_present(&keys.scope, worldwide::read);
     table.misplaced(&[("slots", "[[service]]")]);
     table.misplaced(&["from", "methods", "headers", "body"].map(|key| (key, "`only` or `except`")));
     table.misplaced(&[
@@ -130,6 +131,7 @@ pub(super) fn read<'d>(
         minimum: minimum?,
         is_resettable: is_resettable?.unwrap_or(false),
         time_zone: time_zone?,
+        is_worldwide: is_worldwide?.unwrap_or(false),
     };
     keys.check_combination(&limit);
     body::check_keys(&keys, &limit);
@@ -202,6 +204,7 @@ struct Keys<'d> {
     compressed_prompt: Option<Value<'d>>,
     reset: Option<Value<'d>>,
     time_zone: Option<Value<'d>>,
+    scope: Option<Value<'d>>,
 }
 
 type Plans = BTreeMap<String, Option<Allowance>>;
@@ -241,6 +244,7 @@ impl<'d> Keys<'d> {
             wait: table.optional("wait"),
             drop_for: table.optional("drop_for"),
             minimum: table.optional("minimum"),
+            scope: table.optional("scope"),
         }
     }
 
@@ -546,6 +550,21 @@ impl<'d> Keys<'d> {
                 &self.minimum,
                 !is_address,
                 "a limit per address applies before authentication, so it has no minimums",
+            ),
+            (
+                &self.scope,
+                !(limit.is_worldwide && is_concurrent),
+                "a limit with \"concurrent\" cannot be worldwide; remove \"scope\", so that each region has these slots for its own services",
+            ),
+            (
+                &self.scope,
+                !limit.is_worldwide || limit.minimum.is_none(),
+                "a limit with \"minimum\" cannot be worldwide, since it divides one bucket; write a limit with the minimum beside the worldwide one",
+            ),
+            (
+                &self.scope,
+                !limit.is_worldwide || limit.wait.is_none(),
+                "a limit with \"wait\" cannot be worldwide, since its requests queue at one bucket; remove one of the keys",
             ),
         ] {
             if let Some(value) = value.as_ref().filter(|_| !is_allowed) {

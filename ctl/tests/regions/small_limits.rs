@@ -1,0 +1,117 @@
+//! The messages about worldwide limits that are too small for the portions, and about changes of `scope`.
+
+use std::fs;
+
+use weir_testkit::World;
+
+use crate::requests::support::weir_in;
+
+const REGIONS: &str = include_str!("../../../model/language/tests/fixtures/regions.toml");
+
+const REQUESTS: &str = "version = 2
+[[action]]
+name = 'text'
+[[limit]]
+name = 'texts'
+actions = 'text'
+per = 'customer'
+quota = '2 requests/day'
+scope = 'world'
+[[route]]
+name = 'export'
+path = '/'
+respond.status = 200
+cost = 20
+[[limit]]
+name = 'site'
+rate = '100 requests/s'
+scope = 'world'
+";
+
+const PACKETS: &str = "version = 2
+[[limit]]
+name = 'dns'
+proto = 'udp'
+rate = '9k packets/s'
+burst = '100 packets'
+scope = 'world'
+";
+
+const SMALL_QUOTA: &str = "warning: limit \"texts\" has a quota of 2,";
+
+#[test]
+fn check_takes_the_portions_from_a_regions_file_among_its_files() {
+    let directory = tempfile::tempdir().unwrap();
+    let costly = REQUESTS.replace("cost = 20", "cost = 75");
+    for (name, text) in [
+        ("world", REGIONS),
+        ("edge", REQUESTS),
+        ("costly", &costly),
+        ("limits", PACKETS),
+    ] {
+        fs::write(directory.path().join(name), text).unwrap();
+    }
+    let check = |files: &str| weir_in(directory.path(), &format!("check {files}"));
+
+    check("world edge").expect(
+        0,
+        &["35 %", "world: ok", "edge:8:9: ", SMALL_QUOTA, "edge: ok"],
+    );
+    check("costly world").expect(1, &["costly:17:8: error", "`burst = \"300 requests\"`"]);
+    check("world limits").expect(1, &["limits:6:9: error", "`burst = \"256 packets\"`"]);
+    check("world world").expect(2, &["a second regions file"]);
+
+    check("costly").expect(0, &["costly:9:9: note", "costly:17:8: warning", "need 150"]);
+    check("limits").expect(
+        0,
+        &[
+            "limits:7:9: note",
+            "limits:6:9: warning",
+            "worldwide limits: dns",
+        ],
+    );
+
+    let report: serde_json::Value = check("world edge --json").text().parse().unwrap();
+    assert_eq!(report["ok"], true);
+    assert_eq!(report["files"][0]["regions"][1]["portion"], 35);
+    assert_eq!(report["files"][1]["limits"][0]["scope"], "world");
+}
+
+#[test]
+fn commands_in_a_world_name_small_limits_and_changed_scopes() {
+    let world = World::start();
+    let costly = REQUESTS.replace("cost = 20", "cost = 75");
+    for flags in [&[][..], &["--dry-run"], &["--region", "eu"]] {
+        world
+            .apply("eu", &costly, flags)
+            .expect(1, &["`burst = \"300 requests\"`"]);
+    }
+    world.apply("eu", REQUESTS, &[]).expect(0, &[SMALL_QUOTA]);
+    let set = ["customer", "set", "acme", "--limit", "texts=1 request/day"];
+    world
+        .weir("eu", &set)
+        .expect(0, &["a quota of 1 for \"acme\""]);
+    world
+        .apply("eu", &REQUESTS.replace("world", "fleet"), &[])
+        .expect(
+            0,
+            &["scope: world → fleet", "new counters, because its `scope`"],
+        );
+    world
+        .weir("eu", &["rollback", "--document", "requests"])
+        .expect(0, &[SMALL_QUOTA]);
+
+    world
+        .apply("eu", PACKETS, &[])
+        .expect(1, &["`burst = \"256 packets\"`"]);
+    let packets = PACKETS.replace("100", "256");
+    world.apply("eu", &packets, &[]).text();
+    world
+        .apply("eu", &packets.replace("world", "fleet"), &["--dry-run"])
+        .expect(0, &["scope: world → fleet", "gets the whole rate"]);
+
+    let uneven = world.file("us", &[("us", 55), ("eu", 35), ("ap", 10)]);
+    world
+        .apply("us", &uneven, &[])
+        .expect(1, &["`burst = \"640 packets\"`"]);
+}

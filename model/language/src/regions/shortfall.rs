@@ -1,0 +1,201 @@
+//! Worldwide request limits of which a region gets fewer tokens than one request takes.
+
+use std::collections::BTreeMap;
+
+use weir_model::{
+    requests::{Allowance, RequestLimit, Requests},
+    world::Places,
+};
+
+use crate::{Diagnostic, Severity};
+
+/// The clients that have some numbers of a limit.
+#[derive(Clone, Copy)]
+pub(super) enum Clients<'r> {
+    WithoutPlan,
+    Plan(&'r str),
+    Customer(&'r str),
+}
+
+/// A burst or quota, with the most expensive request that it admits while it is not divided.
+pub(super) struct Budget<'r> {
+    limit: &'r RequestLimit,
+    pub(super) clients: Clients<'r>,
+    allowance: Allowance,
+    hits: u32,
+    /// The route whose `cost` is `hits`.
+    route: Option<&'r str>,
+}
+
+/// A worldwide limit with the costs of its requests.
+pub(super) struct WorldwideLimit<'r> {
+    pub(super) limit: &'r RequestLimit,
+    /// Each amount that a request takes, with the first route that has it as its `cost`.
+    costs: BTreeMap<u32, Option<&'r str>>,
+}
+
+impl<'r> WorldwideLimit<'r> {
+    /// Returns the worldwide limits of a document, by their positions among its limits.
+    pub(super) fn all(requests: &'r Requests) -> BTreeMap<usize, Self> {
+        let mut all = BTreeMap::new();
+        for (position, limit) in requests.limits.iter().enumerate() {
+            if limit.is_worldwide {
+                let costs = BTreeMap::from([(limit.base_hits(), None)]);
+                all.insert(position, Self { limit, costs });
+            }
+        }
+        for route in &requests.routes {
+            for position in &route.limits {
+                if let Some(Self { limit, costs }) = all.get_mut(position) {
+                    costs.entry(limit.hits(route)).or_insert(Some(&route.name));
+                }
+            }
+        }
+        all
+    }
+
+    /// Returns the budget of the limit itself, and those of its plans.
+    pub(super) fn budgets(&self) -> impl Iterator<Item = Budget<'r>> {
+        let own = self.budget(Clients::WithoutPlan, self.limit.allowance);
+        let plans = self.limit.plans.iter();
+        own.into_iter().chain(
+            plans.filter_map(|(plan, allowance)| self.budget(Clients::Plan(plan), (*allowance)?)),
+        )
+    }
+
+    /// Returns the budget of some clients; `None` if it admits nothing anyway, like a quota of 0.
+    pub(super) fn budget(&self, clients: Clients<'r>, allowance: Allowance) -> Option<Budget<'r>> {
+        let (&hits, &route) = self.costs.range(..=allowance.capacity()).next_back()?;
+        (hits > 0).then_some(Budget {
+            limit: self.limit,
+            clients,
+            allowance,
+            hits,
+            route,
+        })
+    }
+}
+
+impl Budget<'_> {
+    /// Returns a warning if some region cannot admit the request, and an error if no region's part of a burst can.
+    pub(super) fn shortfall(&self, parts: &[(&str, Places)]) -> Option<(Severity, Diagnostic)> {
+        let lacking = |total| {
+            parts
+                .iter()
+                .filter(move |(_, places)| places.least_of(total) < self.hits)
+        };
+        let total = self.allowance.capacity();
+        let names = Vec::from_iter(lacking(total).map(|(name, _)| *name));
+        if names.is_empty() {
+            return None;
+        }
+        let largest = largest_part(parts, total);
+        let (severity, consequence) = if largest >= self.hits {
+            (
+                Severity::Warning,
+                format!(
+                    "some keys have less in {}, and are always refused there",
+                    names.join(", ")
+                ),
+            )
+        } else {
+            let severity = if self.is_burst() {
+                Severity::Error
+            } else {
+                Severity::Warning
+            };
+            (
+                severity,
+                format!("some keys have at most {largest} in any region, and are always refused"),
+            )
+        };
+        let needed = least_total(|total| lacking(total).next().is_none());
+        let advice = needed.and_then(|needed| self.advice(needed));
+        let advice =
+            advice.unwrap_or_else(|| "lower the cost of a request, or remove \"scope\"".to_owned());
+        Some((severity, self.too_small(&consequence).suggest(advice)))
+    }
+
+    /// Returns a warning if not even two equal regions could both admit the request.
+    pub(super) fn shortfall_in_any_world(&self) -> Option<(Severity, Diagnostic)> {
+        (self.allowance.capacity() / 2 < self.hits).then(|| {
+            let diagnostic = self.too_small(
+                "in any world a key has less in some region, and is always refused there",
+            );
+            let advice = format!("two equal regions need {}", 2 * u64::from(self.hits));
+            (Severity::Warning, diagnostic.suggest(advice))
+        })
+    }
+
+    const fn is_burst(&self) -> bool {
+        matches!(self.allowance, Allowance::Rate { .. })
+    }
+
+    fn too_small(&self, consequence: &str) -> Diagnostic {
+        let clients = match self.clients {
+            Clients::WithoutPlan => String::new(),
+            Clients::Plan(plan) => format!(" with the plan {plan:?}"),
+            Clients::Customer(customer) => format!(" for {customer:?}"),
+        };
+        let request = match self.route {
+            Some(route) => format!("a request on {route:?} costs {}", self.hits),
+            None if self.hits > 1 => format!("a request reserves {}", self.hits),
+            None => "a request takes 1".to_owned(),
+        };
+        let kind = if self.is_burst() { "burst" } else { "quota" };
+        Diagnostic::new(format!(
+            "limit {:?} has a {kind} of {}{clients}, which is too small to divide: {request}, but {consequence}",
+            self.limit.name,
+            self.allowance.capacity()
+        ))
+    }
+
+    /// Returns the advice that gives these clients a burst or quota of `needed`; `None` if a file cannot state it.
+    fn advice(&self, needed: u32) -> Option<String> {
+        let unit = self.limit.unit();
+        Some(match self.clients {
+            _ if !self.is_burst() => format!("write a quota of {needed} {unit} or more"),
+            Clients::WithoutPlan => format!("write `burst = \"{needed} {unit}\"` or more"),
+            Clients::Plan(_) => {
+                let burst = least_total(|burst| {
+                    let mut scaled = self.allowance;
+                    scaled.scale_burst(burst, self.limit.allowance);
+                    scaled.capacity() >= needed
+                })?;
+                format!("write `burst = \"{burst} {unit}\"` or more, so that the plan has {needed}")
+            }
+            Clients::Customer(_) => {
+                format!("raise the rate, with which the burst grows, until that is {needed}")
+            }
+        })
+    }
+}
+
+/// Returns the most tokens of `total` that each key has in some region.
+fn largest_part(parts: &[(&str, Places)], total: u32) -> u32 {
+    let of_key = |first: u32| {
+        parts
+            .iter()
+            .map(|(_, places)| places.deal(total, first.into()))
+            .max()
+    };
+    (0..Places::WHEEL)
+        .filter_map(of_key)
+        .min()
+        .unwrap_or_default()
+}
+
+/// Returns the least number that is enough. All larger ones must be enough too.
+fn least_total(is_enough: impl Fn(u32) -> bool) -> Option<u32> {
+    let mut doubling = (0..u32::BITS).rev().map(|shift| u32::MAX >> shift);
+    let (mut low, mut high) = (1, doubling.find(|total| is_enough(*total))?);
+    while low < high {
+        let middle = u32::midpoint(low, high);
+        if is_enough(middle) {
+            high = middle;
+        } else {
+            low = middle + 1;
+        }
+    }
+    Some(low)
+}
