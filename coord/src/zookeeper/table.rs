@@ -18,13 +18,13 @@ use std::{collections::BTreeSet, sync::Arc};
 use tokio::sync::{Mutex, mpsc, oneshot, watch};
 use weir_system::{in_background, unix_ms};
 
-pub use rows::{Change, MAX_ROWS_PER_SHARD, Outcome, Row, SHARDS, Shard};
+pub use rows::{Change, MAX_ROWS_PER_SHARD, Outcome, Row, SHARDS, Shard, Unreadable};
 pub use snapshot::{Freshness, Snapshot};
 pub use write::ChangeError;
 
 pub(super) use clock::RowClock;
 pub(super) use replica::RECOVERED;
-pub(super) use rows::{Unreadable, shard_index, shard_path};
+pub(super) use rows::{shard_index, shard_path};
 
 use super::{PolicyError, RequestsStore};
 use replica::{Replica, SHARDS_PER_ROUND};
@@ -66,8 +66,10 @@ impl<R: Row> Table<R> {
     /// Makes changes, and returns the result of each. The copy has the successful ones by then. The changes of one
     /// shard are made in their order and in one write. A host with a wrong clock refuses all if one has an end.
     pub async fn change(&self, changes: Vec<Change<R>>) -> Vec<Result<Outcome<R>, ChangeError>> {
-        let has_end =
-            |change: &Change<R>| matches!(change, Change::Put(row) if row.ends_at_ms() != u64::MAX);
+        let has_end = |change: &Change<R>| match change {
+            Change::Put(row) => row.ends_at_ms() != u64::MAX && !row.is_copy(),
+            Change::Remove { .. } => false,
+        };
         if let Some(reason) = self.store.row_clock().refusal(unix_ms())
             && changes.iter().any(has_end)
         {
@@ -113,6 +115,19 @@ impl<R: Row> Table<R> {
             }
         }
         Ok(self.copy.borrow().clone())
+    }
+
+    /// Returns the copy after all earlier writes, and the number of writes that the table has had.
+    ///
+    /// # Errors
+    ///
+    /// If it cannot be read.
+    pub async fn whole(&self) -> Result<(Snapshot<R>, u64), PolicyError> {
+        let mut replica = self.replica.lock().await;
+        for indexes in replica.compare().await?.chunks(SHARDS_PER_ROUND) {
+            replica.read(indexes).await?;
+        }
+        Ok((self.copy.borrow().clone(), replica.writes()))
     }
 
     /// Stores this host's copy again if ZooKeeper has lost the table.

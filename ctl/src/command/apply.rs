@@ -48,6 +48,7 @@ pub(super) fn run(cli: &Cli, arguments: &Apply) -> anyhow::Result<ExitCode> {
     };
     let of_regions = ApplyRegionsRequest {
         force: arguments.force,
+        leave: arguments.leave,
         powered_off: arguments.powered_off.clone(),
         ..ApplyRegionsRequest::default()
     };

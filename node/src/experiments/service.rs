@@ -59,6 +59,21 @@ impl ExperimentsService {
     }
 }
 
+/// Returns a warning about a rollout or an adoption in a region that follows a source.
+fn regional_warning(copy: &LocalCopy) -> Option<String> {
+    let stored = copy.world().stored();
+    let region = stored
+        .state
+        .as_ref()
+        .filter(|state| !state.is_source())?
+        .own()?;
+    Some(format!(
+        "this change holds only in the region {}, where the source's next version can replace it; `weir apply FILE` \
+         gives it to all regions",
+        region.name
+    ))
+}
+
 type Answer<T> = Result<Response<T>, Status>;
 
 #[tonic::async_trait]
@@ -81,6 +96,7 @@ impl Experiments for ExperimentsService {
         if !is_dry_run {
             warnings.extend(wait_for_arms(copy.store(), &record).await);
         }
+        warnings.extend(regional_warning(copy).filter(|_| record.is_rollout));
         Ok(Response::new(reply(&record, warnings)))
     }
 
@@ -113,10 +129,9 @@ impl Experiments for ExperimentsService {
         let copy = self.permitted(&request, Role::Operate)?;
         set_author(&mut request, |message| &mut message.author)?;
         let record = adopt(copy, &self.admin, request).await?;
-        Ok(Response::new(reply(
-            &record,
-            wait_for_arms(copy.store(), &record).await,
-        )))
+        let mut warnings = Vec::from_iter(regional_warning(copy));
+        warnings.extend(wait_for_arms(copy.store(), &record).await);
+        Ok(Response::new(reply(&record, warnings)))
     }
 
     async fn list(

@@ -1,11 +1,11 @@
 //! This host's copy of the document, the keys and the overrides: from its disk first, then from ZooKeeper.
 
-use std::{path::Path, sync::Arc};
+use std::{path::Path, sync::Arc, time::Duration};
 
-use tokio::{sync::watch, task::spawn_blocking};
+use tokio::{sync::watch, task::spawn_blocking, time::sleep};
 use tracing::{error, info};
 use weir_coord::zookeeper::{
-    KeySet, RequestsStore, StoredRequests,
+    KeySet, RequestsStore, StoredRequests, StoredWorld,
     table::{Freshness, Snapshot, Table},
 };
 use weir_coord_core::trial::{Countdown, Trial};
@@ -16,10 +16,14 @@ use weir_language::{
 use weir_model::{
     experiment::Record,
     requests::{Override, Requests, Service},
+    world::Portion,
 };
 
 use super::saved::{Saved, SavedFile};
-use crate::world::World;
+use crate::{editions::Editions, world::World};
+
+/// Time between two attempts to read the record of the world. A new document with worldwide limits waits meanwhile.
+const RECORD_RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// A version of the document, with its meaning.
 #[derive(Debug)]
@@ -52,6 +56,10 @@ pub fn services_of(document: &Option<Arc<RequestsDocument>>) -> &[Service] {
 pub struct LocalCopy {
     pub(super) store: RequestsStore,
     world: World,
+    editions: Arc<Editions>,
+    portion_changes: watch::Receiver<()>,
+    /// The document that was on the disk at the start, if the fleet had a record then.
+    saved_in_world: Option<Arc<StoredRequests>>,
     /// The text in force, which this version of Weir may be unable to read.
     pub(super) texts: Latest<StoredRequests>,
     /// Receives a value after each read of the text from ZooKeeper.
@@ -73,8 +81,9 @@ impl LocalCopy {
     pub fn start(store: RequestsStore, state_dir: &Path, world: World) -> Self {
         let file = SavedFile::new(state_dir, world.name());
         let saved = file.read();
-        let (text_sender, texts) =
-            watch::channel(saved.as_ref().map(|saved| saved.document.clone()));
+        let saved_text = saved.as_ref().map(|saved| saved.document.clone());
+        let is_of_world = saved.as_ref().is_some_and(|saved| saved.is_of_world);
+        let (text_sender, texts) = watch::channel(saved_text.clone());
         let (key_sender, keys) = watch::channel(saved.as_ref().map(|saved| saved.keys.clone()));
         let table = Table::start(
             store.clone(),
@@ -85,10 +94,14 @@ impl LocalCopy {
         let (trial_sender, trials) = watch::channel(None);
         let (record_sender, experiments) = watch::channel(None);
         let (unreadable_sender, is_unreadable) = watch::channel(false);
+        let editions = Editions::new(world.clone(), store.clone(), keys.clone(), table.clone());
         let copy = Self {
+            editions: Arc::new(editions),
             is_unreadable,
             store: store.clone(),
-            world,
+            world: world.clone(),
+            portion_changes: portion_changes(world.store().copy()),
+            saved_in_world: saved_text.clone().filter(|_| is_of_world),
             texts: texts.clone(),
             trials: trials.clone(),
             document,
@@ -98,7 +111,13 @@ impl LocalCopy {
             experiments,
             countdown,
         };
-        tokio::spawn(parse_each(texts, document_sender, unreadable_sender));
+        tokio::spawn(parse_each(
+            texts,
+            saved_text,
+            world,
+            document_sender,
+            unreadable_sender,
+        ));
         tokio::spawn(save_each(copy.clone(), file));
         tokio::spawn(async move {
             tokio::select! {
@@ -152,6 +171,25 @@ impl LocalCopy {
         &self.world
     }
 
+    /// Returns the fleet's part of a document's worldwide limits; `None` outside a world. A host that has a world's
+    /// document without the record has no places.
+    pub(super) fn portion_for(&self, document: &RequestsDocument) -> Option<Portion> {
+        let stored = self.world.stored();
+        let lacks_record = stored.revision == 0
+            && self
+                .saved_in_world
+                .as_ref()
+                .is_some_and(|saved| saved.text == document.stored.text);
+        lacks_record
+            .then(Portion::default)
+            .or_else(|| stored.portion().cloned())
+    }
+
+    /// Returns the editions in which regions copy the fleet's data.
+    pub(crate) fn editions(&self) -> &Editions {
+        &self.editions
+    }
+
     /// Returns the store that the copy follows.
     #[must_use]
     pub const fn store(&self) -> &RequestsStore {
@@ -180,12 +218,13 @@ impl LocalCopy {
             .map(drop)
     }
 
-    /// Waits until the document, keys or overrides have changed. Returns false when the copy has ended.
+    /// Waits until the document, keys, overrides or portion have changed. Returns false when the copy has ended.
     pub(super) async fn changed(&mut self) -> bool {
         tokio::select! {
             changed = self.document.changed() => changed.is_ok(),
             changed = self.keys.changed() => changed.is_ok(),
             changed = self.overrides.changed() => changed.is_ok(),
+            changed = self.portion_changes.changed() => changed.is_ok(),
         }
     }
 }
@@ -196,8 +235,26 @@ pub(super) async fn check(text: String) -> Outcome<Requests> {
     checked.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
 }
 
+/// Returns notice of the changes that matter to [`LocalCopy::portion_for`], which are few of all.
+fn portion_changes(mut worlds: watch::Receiver<Arc<StoredWorld>>) -> watch::Receiver<()> {
+    let (sender, changes) = watch::channel(());
+    let mut last = worlds.borrow_and_update().clone();
+    tokio::spawn(async move {
+        while worlds.changed().await.is_ok() {
+            let world = worlds.borrow_and_update().clone();
+            if last.revision == 0 || last.portion() != world.portion() {
+                sender.send_replace(());
+            }
+            last = world;
+        }
+    });
+    changes
+}
+
 async fn parse_each(
     mut texts: Latest<StoredRequests>,
+    saved_text: Option<Arc<StoredRequests>>,
+    world: World,
     documents: watch::Sender<Option<Arc<RequestsDocument>>>,
     is_unreadable: watch::Sender<bool>,
 ) {
@@ -211,6 +268,12 @@ async fn parse_each(
         is_unreadable.send_replace(checked.is_err());
         match checked {
             Ok(requests) => {
+                // The fleet may have joined a world while this node was down.
+                let needs_record = requests.limits.iter().any(|limit| limit.is_worldwide)
+                    && saved_text.as_ref() != Some(&stored);
+                while needs_record && world.store().latest().await.is_err() {
+                    sleep(RECORD_RETRY_PAUSE).await;
+                }
                 info!(%version, routes = requests.routes.len(), "requests document in force");
                 documents.send_replace(Some(Arc::new(RequestsDocument { stored, requests })));
             }
@@ -230,6 +293,7 @@ async fn save_each(mut copy: LocalCopy, file: SavedFile) {
         if let Some((document, keys)) = document.zip(keys) {
             save(Saved {
                 document: document.stored.clone(),
+                is_of_world: copy.portion_for(&document).is_some(),
                 keys,
                 overrides: copy.overrides.borrow_and_update().clone(),
             });

@@ -12,6 +12,7 @@ use weir_proto::{admin::v1, import::Assembly};
 use weir_system::{in_background, unix_ms};
 
 use super::{copy::LocalCopy, versions::status};
+use crate::editions::Subject;
 
 /// An import goes on if its client stops waiting. Its repetition waits here, so that their writes do not conflict.
 static TURN: Mutex<()> = Mutex::const_new(());
@@ -62,6 +63,7 @@ impl LocalCopy {
             .await?;
         if !is_dry_run && !new.is_empty() {
             info!(count = new.len(), author, "importing API keys");
+            self.editions().prepare_change(Subject::Keys).await?;
             self.store
                 .add_keys(stored, &new)
                 .await

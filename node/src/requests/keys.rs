@@ -7,6 +7,7 @@ use weir_model::requests::ApiKey;
 use weir_proto::admin::v1;
 
 use super::{copy::LocalCopy, versions::status};
+use crate::editions::Subject;
 
 impl LocalCopy {
     pub(super) async fn add_key(
@@ -29,6 +30,7 @@ impl LocalCopy {
                 .await?;
         }
         self.check_room_for_keys(&stored, count + 1).await?;
+        self.editions().prepare_change(Subject::Keys).await?;
         self.store.add_key(stored, &key).await.map_err(status)?;
         let author = author.map(|author| author.name);
         info!(
@@ -59,6 +61,7 @@ impl LocalCopy {
     ) -> Result<Vec<ApiKey>, Status> {
         let stored = self.stored_keys().await?;
         let keys = sorted(ids.iter().filter_map(|id| stored.find(id)));
+        self.editions().prepare_change(Subject::Keys).await?;
         self.store
             .revoke_keys(stored, &keys)
             .await

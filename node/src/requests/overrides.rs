@@ -24,6 +24,7 @@ use super::{
     copy::{LocalCopy, RequestsDocument},
     versions::status,
 };
+use crate::editions::Subject;
 
 /// Maximum number of overrides in one part of a list.
 const OVERRIDES_PER_PART: usize = 512;
@@ -45,6 +46,8 @@ impl LocalCopy {
         self.change_overrides(new.iter().cloned().map(Change::Put).collect())
             .await?;
         log(&new, request.author, "override set");
+        let too_small = self.warn_of_small_overrides(new.clone(), document.clone());
+        reply.warnings.extend(too_small.await);
         reply
             .warnings
             .extend(self.warn_of_missing_keys(new, document).await);
@@ -213,10 +216,11 @@ impl LocalCopy {
         Ok((changed, reply, document.clone()))
     }
 
-    pub(super) async fn change_overrides(
+    pub(crate) async fn change_overrides(
         &self,
         changes: Vec<Change<Override>>,
     ) -> Result<(), Status> {
+        self.editions().prepare_change(Subject::Overrides).await?;
         for result in self.overrides().change(changes).await {
             if result.map_err(|error| Status::unavailable(error.to_string()))? == Outcome::Full {
                 return Err(Status::resource_exhausted(

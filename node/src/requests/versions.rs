@@ -83,7 +83,7 @@ impl LocalCopy {
         })
     }
 
-    pub(super) async fn roll_back(
+    pub(crate) async fn roll_back(
         &self,
         request: v1::RollbackRequest,
     ) -> Result<v1::ApplyReply, Status> {
@@ -114,7 +114,11 @@ impl LocalCopy {
             ..Publication::new(document.stored.text.clone(), state.version)
         };
         let PolicyVersion(version) = self.publish(&publication).await?;
-        let (changes, misfits) = self.change_list(before, document.requests.clone()).await?;
+        let (changes, mut misfits) = self.change_list(before, document.requests.clone()).await?;
+        misfits.extend(
+            self.warn_of_small_limits(document.stored.text.clone())
+                .await,
+        );
         Ok(v1::ApplyReply {
             version,
             changes,

@@ -9,9 +9,12 @@ use weir_model::{
     time::millis,
     world::{Places, Region},
 };
-use weir_proto::regions::v1::{self, LinkState};
+use weir_proto::regions::{
+    Currency,
+    v1::{self, LinkState},
+};
 
-use super::{LinkError, World};
+use super::{LinkError, World, links::has_had_places};
 
 /// Age from which the leader's last attempt to reach a region says nothing. An attempt takes at most 6 s.
 const MAX_RESULT_AGE: Duration = Duration::from_secs(8);
@@ -50,6 +53,11 @@ impl World {
             );
         };
         let awaited = join_names(state.awaited().map(|region| region.name.as_str()))?;
+        if !has_had_places(state) {
+            return Some(format!(
+                "it has no portion until {awaited} have reached it at its `nodes`, and confirmed"
+            ));
+        }
         (held != own.places).then(|| {
             format!(
                 "it has {} %, and waits for the confirmation of {awaited}",
@@ -153,6 +161,16 @@ impl World {
             "The part of the worldwide limits that this region may use now.",
             f64::from(portion.places.percent()) / f64::from(Places::WHEEL),
         );
+        if let Some(own) = views
+            .iter()
+            .find(|view| view.link() == LinkState::Here && !view.is_removed)
+        {
+            text.gauge(
+                "weir_region_documents_current",
+                "0 if this region's documents, API keys or overrides are known to differ from those of the source.",
+                u8::from(!Currency::of(own, &views).differs()),
+            );
+        }
         let mut up = text.family(
             "weir_region_up",
             Kind::Gauge,

@@ -11,6 +11,8 @@
 mod changes;
 mod copies;
 mod documents;
+mod edition;
+mod either;
 mod experiments;
 mod keys;
 mod mirror;
@@ -22,6 +24,8 @@ mod trial;
 mod world;
 
 pub use documents::{RequestsState, StoredRequests};
+pub use edition::{Edition, Mark};
+pub use either::{DocumentKind, DocumentState};
 pub use experiments::{Experiments, InForce};
 pub use keys::KeySet;
 pub use registrations::Registration;

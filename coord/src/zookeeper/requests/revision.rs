@@ -53,6 +53,12 @@ impl Revision {
         self.changed_at_ms
     }
 
+    /// Returns the time of the znode's creation, and the number of its changes.
+    #[must_use]
+    pub const fn age(self) -> (i64, u64) {
+        (self.created_at_ms, self.changes.unsigned_abs())
+    }
+
     /// Returns the number of children that were created or deleted since an earlier state, if that is known.
     pub(super) fn child_changes_since(self, earlier: Self) -> Option<usize> {
         let is_same_history =

@@ -1,15 +1,16 @@
 //! The state of a fleet in a world: one znode, which any node changes, and stores again if ZooKeeper loses it.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use weir_coord_core::world::RegionState;
-use weir_model::world::Portion;
+use weir_model::{FleetId, world::Portion};
 use zookeeper_client::Client;
 
 use super::{
     changes::{Changes, Part},
+    edition::Edition,
     store::{MAX_ATTEMPTS, RequestsStore, contended, if_present},
 };
 use crate::zookeeper::{
@@ -28,6 +29,9 @@ pub struct StoredWorld {
     pub revision: u64,
     /// `None` outside a world.
     pub state: Option<RegionState>,
+    /// The editions of the documents and tables, by subject. They begin anew with each source.
+    #[serde(default)]
+    pub editions: BTreeMap<String, Edition>,
 }
 
 impl StoredWorld {
@@ -35,6 +39,17 @@ impl StoredWorld {
     #[must_use]
     pub fn portion(&self) -> Option<&Portion> {
         self.state.as_ref().map(RegionState::portion)
+    }
+
+    /// Returns the era and the fleet of the source; `None` unless this fleet is a region.
+    #[must_use]
+    pub fn source(&self) -> Option<(u64, FleetId)> {
+        let record = self
+            .state
+            .as_ref()
+            .filter(|state| state.own().is_some())?
+            .record();
+        Some((record.era, record.source_fleet()?))
     }
 }
 
@@ -117,13 +132,48 @@ impl WorldStore {
                 return Ok(before);
             }
             let of_portion = state.as_ref().map_or(0, |state| state.portion().revision);
-            let after = StoredWorld {
+            let mut after = StoredWorld {
                 version: Version,
                 revision: of_portion.max(before.revision + 1),
                 state,
+                editions: BTreeMap::new(),
             };
+            if after.source() == before.source() {
+                after.editions.clone_from(&before.editions);
+            }
             if self.write(&after, znode_version).await? {
                 return Ok(self.keep(after));
+            }
+        }
+        Err(contended())
+    }
+
+    /// Stores the edition of a subject. Returns false if that or the source has changed since `known` was read.
+    ///
+    /// # Errors
+    ///
+    /// If it cannot be read or written.
+    pub async fn set_edition(
+        &self,
+        known: &StoredWorld,
+        subject: &str,
+        edition: &Edition,
+    ) -> Result<bool, PolicyError> {
+        if known.editions.get(subject) == Some(edition) {
+            return Ok(true);
+        }
+        for _ in 0..MAX_ATTEMPTS {
+            let (latest, znode_version) = self.read().await?;
+            let mut world = Arc::unwrap_or_clone(latest);
+            let replaced = world.editions.insert(subject.to_owned(), edition.clone());
+            if world.source() != known.source() || replaced.as_ref() != known.editions.get(subject)
+            {
+                return Ok(false);
+            }
+            world.revision += 1;
+            if self.write(&world, znode_version).await? {
+                self.keep(world);
+                return Ok(true);
             }
         }
         Err(contended())

@@ -62,6 +62,17 @@ impl<R: Row> Replica<R> {
         Arc::clone(&self.copy.borrow().shards()[usize::from(index)])
     }
 
+    /// Returns the number of writes to the znodes that were read.
+    pub(super) fn writes(&self) -> u64 {
+        let writes = self.znodes.iter().map(|znode| match znode {
+            Znode::Read(stat) | Znode::Malformed(stat) => {
+                u64::from(stat.version.cast_unsigned()) + 1
+            }
+            Znode::Unread | Znode::Missing | Znode::Closed(_) => 0,
+        });
+        writes.sum()
+    }
+
     /// Begins a round, whose reads include all earlier writes. If ZooKeeper has lost the table, it stores the copy
     /// again first. Returns false if there is no table.
     pub(super) async fn open(&mut self) -> Result<bool, PolicyError> {

@@ -35,6 +35,10 @@ pub trait Row: Clone + Debug + Eq + Serialize + DeserializeOwned + Send + Sync +
     fn format(&self) -> u32 {
         FORMAT
     }
+    /// Returns true if the row belongs to another region. This host's clock has not set its end, and no backup restores it.
+    fn is_copy(&self) -> bool {
+        false
+    }
 }
 
 /// A change of a table. Repeating it changes nothing more.
@@ -64,9 +68,11 @@ pub enum Outcome<R> {
 
 /// The reason why a znode has no usable rows.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub(in crate::zookeeper) enum Unreadable {
+pub enum Unreadable {
+    /// Its format is unknown.
     #[error("it has format {0}, which only a newer version of Weir reads")]
     Newer(u32),
+    /// Its content is invalid.
     #[error("it is malformed: {0}")]
     Malformed(String),
 }
@@ -134,7 +140,9 @@ impl<R: Row> Shard<R> {
         Outcome::Removed(self.0.extract_if(of_key, is_selected).collect())
     }
 
-    pub(in crate::zookeeper) fn encode(&self) -> Vec<u8> {
+    /// Returns the data of its znode.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
         crate::zookeeper::policy::json(&Record {
             format: self.0.iter().map(R::format).max().unwrap_or(FORMAT),
             rows: &self.0,
@@ -142,7 +150,11 @@ impl<R: Row> Shard<R> {
     }
 
     /// Parses the znode of the shard with this index.
-    pub(in crate::zookeeper) fn decode(index: u8, data: &[u8]) -> Result<Self, Unreadable> {
+    ///
+    /// # Errors
+    ///
+    /// [`Unreadable`].
+    pub fn decode(index: u8, data: &[u8]) -> Result<Self, Unreadable> {
         let rows = match serde_json::from_slice::<Record<Vec<R>>>(data) {
             Ok(record) if (FORMAT..=R::NEWEST_FORMAT).contains(&record.format) => record.rows,
             parsed => {

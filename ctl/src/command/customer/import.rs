@@ -1,5 +1,7 @@
 //! `weir customer import`.
 
+use std::process::ExitCode;
+
 use weir_proto::admin::v1::{self, r#override::Setting};
 
 use super::store::Store;
@@ -34,16 +36,23 @@ const COLUMNS: Columns = Columns {
     remedies: &[],
 };
 
-pub(super) fn run(cli: &Cli, store: Store<'_>, arguments: &Import) -> anyhow::Result<()> {
+pub(super) fn run(cli: &Cli, store: Store<'_>, arguments: &Import) -> anyhow::Result<ExitCode> {
     let sheet = Sheet::read(&arguments.source, &COLUMNS, entries)?;
-    import::run(cli, arguments, "override", sheet, |overrides, dry_run| {
-        store.import(v1::ImportRequest {
-            overrides,
-            dry_run,
-            author: author(),
-            ..v1::ImportRequest::default()
-        })
-    })
+    import::run(
+        cli,
+        arguments,
+        "override",
+        store.subject(),
+        sheet,
+        |overrides, dry_run| {
+            store.import(v1::ImportRequest {
+                overrides,
+                dry_run,
+                author: author(),
+                ..v1::ImportRequest::default()
+            })
+        },
+    )
 }
 
 /// Returns an override for each setting in a row.

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     cli::{AddKey, Cli, KeyCommand, Keys},
-    command::{print_json, reporting},
+    command::{changed::Changed, print_json, reporting},
     number::{ago, span},
     records_file::RecordsFile,
     table::{Align, Cell, Table, output_has_colour, printable},
@@ -63,17 +63,16 @@ pub(in crate::command) fn run(cli: &Cli, arguments: &Keys) -> anyhow::Result<Exi
         KeyCommand::Add(arguments) => add(cli, &store?, arguments),
         KeyCommand::Import(arguments) => {
             let result = store.and_then(|store| import::run(cli, &store, arguments));
-            return reporting(cli, result.map(|()| ExitCode::SUCCESS));
+            reporting(cli, result)
         }
-        KeyCommand::List => list(cli, &store?),
+        KeyCommand::List => list(cli, &store?).map(|()| ExitCode::SUCCESS),
         KeyCommand::Revoke { target, customer } => {
             revoke(cli, &store?, target.trim(), customer.as_deref())
         }
-    }?;
-    Ok(ExitCode::SUCCESS)
+    }
 }
 
-fn add(cli: &Cli, store: &Store<'_>, arguments: &AddKey) -> anyhow::Result<()> {
+fn add(cli: &Cli, store: &Store<'_>, arguments: &AddKey) -> anyhow::Result<ExitCode> {
     let key = if arguments.from_stdin {
         secret::read()?
     } else {
@@ -101,19 +100,27 @@ fn add(cli: &Cli, store: &Store<'_>, arguments: &AddKey) -> anyhow::Result<()> {
     store.add(record.clone())?;
     warn_of_unused(store, &record.scopes);
     let key = (!arguments.from_stdin).then_some(key.as_str());
-    if cli.json {
-        return print_json(&Shown {
-            key,
-            ..Shown::of(&record)
-        });
+    if !cli.json {
+        print_added(&record, key);
     }
+    let changed = Changed {
+        prints_secret: true,
+        ..Changed::new(cli, store.subject())
+    };
+    changed.finish(|_| Shown {
+        key,
+        ..Shown::of(&record)
+    })
+}
+
+fn print_added(record: &ApiKey, key: Option<&str>) {
     let end = record
         .expires_at_seconds
         .map(|end| format!(" (end: {})", expiry(end)));
     let added = format!(
         "added key {} for {}{}",
         record.id(),
-        owner(&record),
+        owner(record),
         end.unwrap_or_default()
     );
     match key {
@@ -123,7 +130,6 @@ fn add(cli: &Cli, store: &Store<'_>, arguments: &AddKey) -> anyhow::Result<()> {
         }
         None => eprintln!("{}", printable(&added)),
     }
-    Ok(())
 }
 
 /// Names scopes that no route needs. They are no error, since the route may follow.
@@ -162,7 +168,7 @@ fn list(cli: &Cli, store: &Store<'_>) -> anyhow::Result<()> {
         }
     }
     if cli.json {
-        return print_keys("keys", &keys);
+        return print_json(&listing("keys", &keys));
     }
     if keys.is_empty() {
         println!("no API keys yet; create one with `weir key add AUTH CUSTOMER`");
@@ -210,7 +216,7 @@ fn revoke(
     store: &Store<'_>,
     target: &str,
     customer: Option<&str>,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<ExitCode> {
     // A key is replaced by its id, so that no message contains it.
     let target = match customer {
         Some(customer) => format!("{target}/{customer}"),
@@ -242,16 +248,19 @@ fn revoke(
         "no key has the id or the owner {target:?}; `weir key list` shows them"
     );
     store.revoke(&keys)?;
-    if cli.json {
-        return print_keys("revoked", &keys);
+    if !cli.json {
+        for key in &keys {
+            println!("revoked key {} of {}", key.id(), printable(&owner(key)));
+        }
     }
-    for key in &keys {
-        println!("revoked key {} of {}", key.id(), printable(&owner(key)));
-    }
-    Ok(())
+    let changed = Changed {
+        effect: Some("accepts each revoked key"),
+        ..Changed::new(cli, store.subject())
+    };
+    changed.finish(|_| listing("revoked", &keys))
 }
 
-fn print_keys(name: &str, keys: &[ApiKey]) -> anyhow::Result<()> {
+fn listing(name: &str, keys: &[ApiKey]) -> serde_json::Value {
     let keys: Vec<Shown<'_>> = keys.iter().map(Shown::of).collect();
-    print_json(&serde_json::json!({ name: keys }))
+    serde_json::json!({ name: keys })
 }

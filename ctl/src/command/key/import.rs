@@ -1,5 +1,7 @@
 //! `weir key import`. Only the hash of a key leaves this process.
 
+use std::process::ExitCode;
+
 use weir_language::quantity;
 use weir_proto::admin::v1;
 use weir_system::unix_time;
@@ -34,7 +36,7 @@ const COLUMNS: Columns = Columns {
     )],
 };
 
-pub(super) fn run(cli: &Cli, store: &Store<'_>, arguments: &Import) -> anyhow::Result<()> {
+pub(super) fn run(cli: &Cli, store: &Store<'_>, arguments: &Import) -> anyhow::Result<ExitCode> {
     let now_seconds = unix_time().as_secs();
     let mut short = 0;
     let mut sheet = Sheet::read(&arguments.source, &COLUMNS, |row| {
@@ -55,14 +57,21 @@ pub(super) fn run(cli: &Cli, store: &Store<'_>, arguments: &Import) -> anyhow::R
             "keys that have expired already, and get 401: {expired}"
         ));
     }
-    import::run(cli, arguments, "API key", sheet, |keys, dry_run| {
-        store.import(v1::ImportRequest {
-            keys,
-            dry_run,
-            author: author(),
-            ..v1::ImportRequest::default()
-        })
-    })
+    import::run(
+        cli,
+        arguments,
+        "API key",
+        store.subject(),
+        sheet,
+        |keys, dry_run| {
+            store.import(v1::ImportRequest {
+                keys,
+                dry_run,
+                author: author(),
+                ..v1::ImportRequest::default()
+            })
+        },
+    )
 }
 
 fn entry(row: &Row, now_seconds: u64) -> Result<v1::ImportedKey, String> {

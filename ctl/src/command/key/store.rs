@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::bail;
 use weir_language::requests::{self, Catalog, Scope};
 use weir_model::requests::{ApiKey, KeyError, Requests};
-use weir_proto::admin::v1;
+use weir_proto::{admin::v1, regions::v1::Subject};
 
 use crate::{
     author::author,
@@ -21,6 +21,11 @@ pub(super) enum Store<'c> {
 }
 
 impl Store<'_> {
+    /// Returns the subject that regions copy; `None` for a file.
+    pub(super) fn subject(&self) -> Option<Subject> {
+        matches!(self, Self::Fleet(_)).then_some(Subject::Keys)
+    }
+
     /// Adds a key, if it has a meaning in the requests document.
     pub(super) fn add(&self, key: ApiKey) -> anyhow::Result<()> {
         match self {

@@ -194,6 +194,16 @@ impl RequestsStore {
         Err(contended())
     }
 
+    /// Gives some ids the keys of another region, or none.
+    ///
+    /// # Errors
+    ///
+    /// [`PolicyError`]. Some of the changes may be made.
+    pub async fn copy_keys(&self, latest: KeySet, wanted: Wanted) -> Result<(), PolicyError> {
+        let is_stored = self.restore_keys(latest, wanted, None).await?;
+        is_stored.then_some(()).ok_or_else(contended)
+    }
+
     /// Stores the keys of a backup, as [`Self::write_at_once`] does.
     pub(in crate::zookeeper) async fn restore_keys(
         &self,

@@ -1,0 +1,116 @@
+//! Reads that are the same for the limits and for the requests document.
+
+use tokio::sync::watch;
+use weir_coord_core::trial::Trial;
+use weir_model::PolicyVersion;
+
+use super::{
+    changes::{Changes, Part},
+    store::{MAX_ATTEMPTS, RequestsStore, contended},
+};
+use crate::zookeeper::{
+    origin::Origin,
+    path,
+    policy::{self, NO_LIMITS, PolicyError, unread},
+};
+
+/// One of a fleet's two documents.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DocumentKind {
+    /// The limits on packets.
+    Limits,
+    /// The requests file.
+    Requests,
+}
+
+/// The version of a document that is in force.
+#[derive(Clone, Copy, Debug)]
+pub struct DocumentState {
+    /// Its number; 0 is none.
+    pub version: PolicyVersion,
+    /// The version that the last change has replaced. One of arms or of the portion does not count.
+    pub before: PolicyVersion,
+    /// Its trial.
+    pub trial: Option<Trial>,
+    /// True if another version is about to replace it. A trial may then have ended without a confirmation.
+    pub is_being_replaced: bool,
+}
+
+impl RequestsStore {
+    /// Returns the state of a document, after all earlier writes.
+    ///
+    /// # Errors
+    ///
+    /// If it cannot be read.
+    pub async fn state_of(&self, kind: DocumentKind) -> Result<DocumentState, PolicyError> {
+        if kind == DocumentKind::Requests {
+            let state = self.state().await?;
+            return Ok(DocumentState {
+                version: state.version,
+                before: state.before,
+                trial: state.trial,
+                is_being_replaced: false,
+            });
+        }
+        let mut access = self.access();
+        for _ in 0..MAX_ATTEMPTS {
+            let (active, _) = policy::current(&mut access).await?;
+            let trial = policy::trial(&mut access).await?;
+            // The trial has a znode of its own.
+            if policy::current(&mut access).await?.0 == active {
+                return Ok(DocumentState {
+                    version: active.version,
+                    before: active.before,
+                    trial: trial.map(|(trial, _)| trial),
+                    is_being_replaced: active.next.is_some_and(|next| !next.is_for_arms),
+                });
+            }
+        }
+        Err(contended())
+    }
+
+    /// Returns the stored text and the origin of a version.
+    ///
+    /// # Errors
+    ///
+    /// [`PolicyError::NoSuchVersion`], or another error if it cannot be read.
+    pub async fn version_of(
+        &self,
+        kind: DocumentKind,
+        version: PolicyVersion,
+    ) -> Result<(String, Origin), PolicyError> {
+        let directory = match kind {
+            _ if version == PolicyVersion(0) => {
+                return Ok((NO_LIMITS.to_owned(), Origin::default()));
+            }
+            DocumentKind::Limits => path::POLICY,
+            DocumentKind::Requests => path::REQUESTS,
+        };
+        let mut access = self.access();
+        let (text, _) = policy::document(&mut access, directory, version).await?;
+        let read = |client| async move { policy::origin(&client, directory, version).await };
+        Ok((text, access.read(read).await.map_err(unread)?))
+    }
+
+    /// Returns notice of the changes of a document's state, until the result is dropped or the shell ends.
+    #[must_use]
+    pub fn changes_of(&self, kind: DocumentKind) -> watch::Receiver<()> {
+        let mut changes = match kind {
+            DocumentKind::Limits => Changes::new(self, path::POLICY_CURRENT, Part::DataAndChildren),
+            DocumentKind::Requests => Changes::new(self, path::REQUESTS, Part::Data),
+        };
+        let (sender, notices) = watch::channel(());
+        tokio::spawn(async move {
+            let notify = async {
+                while changes.next().await {
+                    sender.send_replace(());
+                }
+            };
+            tokio::select! {
+                () = notify => {}
+                () = sender.closed() => {}
+            }
+        });
+        notices
+    }
+}

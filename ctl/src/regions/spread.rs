@@ -1,0 +1,201 @@
+//! The wait until a change at the source holds in all regions.
+
+use std::time::Duration;
+
+use serde::Serialize;
+use tokio::time::{Instant, sleep};
+use weir_model::time::millis;
+use weir_proto::regions::v1::{
+    CopyState, Deviation, LatestRequest, LinkState, RegionView, Subject,
+    documents_client::DocumentsClient, latest_reply,
+};
+
+use super::survey;
+use crate::{
+    client::Channel,
+    table::{Align, Cell, Table, Tone},
+};
+
+/// Pause between two surveys.
+const POLL_PERIOD: Duration = Duration::from_millis(50);
+/// Time before a region's problem ends the wait for it. Until then its report may be older than the change.
+const PROBLEM_DELAY: Duration = Duration::from_millis(1_500);
+
+/// The state of a change in one region.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum State {
+    Current,
+    NotJoined,
+    Behind,
+    Unreachable,
+    Refused,
+    LostAtSource,
+    Unknown,
+}
+
+#[derive(Debug, Serialize)]
+struct Row {
+    name: String,
+    state: State,
+    /// The cause, if the change is not known to hold there.
+    reason: Option<String>,
+    /// The time from the source's response until the region had reported the change.
+    after_ms: Option<u64>,
+}
+
+/// The state of a change in each region. There are none outside a world.
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct Spread {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    regions: Vec<Row>,
+    /// The reason why the state of the regions is unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    regions_error: Option<String>,
+}
+
+impl Spread {
+    /// Waits until each region has all changes of a subject so far, or has a problem.
+    pub(crate) async fn wait(channel: &Channel, subject: Subject, time_limit: Duration) -> Self {
+        let start = Instant::now();
+        let mut spread = Self::default();
+        let reply = DocumentsClient::new(channel.clone())
+            .latest(LatestRequest {
+                subject: subject.into(),
+            })
+            .await;
+        // The node is too old for a world, or the change has cut this connection.
+        let Some(latest) = reply.ok().and_then(|reply| reply.into_inner().result) else {
+            return spread;
+        };
+        loop {
+            match survey(channel).await {
+                Ok(views) => spread.update(&views, &latest, start.elapsed()),
+                Err(error) => {
+                    spread.regions_error = Some(error.to_string());
+                    return spread;
+                }
+            }
+            let is_awaited =
+                |row: &Row| row.state == State::Behind || start.elapsed() < PROBLEM_DELAY;
+            if !spread.missing().any(is_awaited) || start.elapsed() >= time_limit {
+                return spread;
+            }
+            sleep(POLL_PERIOD).await;
+        }
+    }
+
+    fn update(&mut self, views: &[RegionView], latest: &latest_reply::Result, elapsed: Duration) {
+        let rows = views.iter().filter(|view| !view.is_removed).map(|view| {
+            let (state, reason) = match latest {
+                _ if view.is_source => (State::Current, None),
+                _ if view.link() == LinkState::NotJoined => (State::NotJoined, None),
+                latest_reply::Result::Edition(edition) => judge(view, edition),
+                latest_reply::Result::Failure(reason) => (State::Unknown, Some(reason.clone())),
+            };
+            let earlier = self
+                .regions
+                .iter()
+                .find(|row| row.name == view.name)
+                .and_then(|row| row.after_ms);
+            let after_ms = if view.is_source {
+                0
+            } else {
+                earlier.unwrap_or(millis(elapsed))
+            };
+            Row {
+                name: view.name.clone(),
+                state,
+                reason,
+                after_ms: (state == State::Current).then_some(after_ms),
+            }
+        });
+        self.regions = rows.collect();
+    }
+
+    fn missing(&self) -> impl Iterator<Item = &Row> {
+        self.regions
+            .iter()
+            .filter(|row| !matches!(row.state, State::Current | State::NotJoined))
+    }
+
+    /// Returns a sentence for each region that may lack the change. `effect` is the consequence there, if it matters.
+    pub(crate) fn failures(&self, effect: Option<&str>) -> Vec<String> {
+        let effect = effect
+            .map(|effect| format!(". Until then it {effect}"))
+            .unwrap_or_default();
+        let failures = self.missing().map(
+            |Row {
+                 name,
+                 state,
+                 reason,
+                 ..
+             }| {
+                let reason = reason.as_deref().unwrap_or_default();
+                let course = match state {
+                    State::Unreachable => {
+                        format!("is unreachable: {reason}; it catches up by itself when it returns")
+                    }
+                    State::Refused => format!(
+                        "lacks it, since {reason}; it catches up by itself once that is resolved"
+                    ),
+                    State::LostAtSource => format!("does not take it, since {reason}"),
+                    _ => format!("may lack it: {reason}; it catches up by itself"),
+                };
+                format!("the change is stored, but the region {name} {course}{effect}")
+            },
+        );
+        let unknown = self.regions_error.iter().map(|reason| {
+            format!("the change is stored, but the regions cannot be asked: {reason}; each catches up by itself{effect}")
+        });
+        failures.chain(unknown).collect()
+    }
+
+    /// Returns a table with a row for each region, or an empty text.
+    pub(crate) fn table(&self, has_colour: bool) -> String {
+        if self.regions.is_empty() {
+            return String::new();
+        }
+        let columns = [
+            ("REGION", Align::Left),
+            ("STATE", Align::Left),
+            ("AFTER", Align::Right),
+        ];
+        let mut table = Table::new(&columns, has_colour);
+        for row in &self.regions {
+            let state = match row.state {
+                State::Current => Cell::new("current", Tone::Good),
+                State::NotJoined => Cell::new("not joined", Tone::Quiet),
+                State::Behind => Cell::new("behind", Tone::Bad),
+                State::Unreachable => Cell::new("unreachable", Tone::Bad),
+                State::Refused => Cell::new("refused", Tone::Bad),
+                State::LostAtSource => Cell::new("lost at source", Tone::Bad),
+                State::Unknown => Cell::new("unknown", Tone::Bad),
+            };
+            let after = row
+                .after_ms
+                .map_or_else(Cell::missing, |ms| format!("{ms} ms").into());
+            table.row([row.name.as_str().into(), state, after]);
+        }
+        table.to_string()
+    }
+}
+
+/// Returns the state of an edition in a region that follows the source, and its cause.
+fn judge(view: &RegionView, edition: &CopyState) -> (State, Option<String>) {
+    let is_lost = |copy: &CopyState| copy.deviation() == Deviation::Lost;
+    let (state, reason) = match view.copy_of(edition.subject()) {
+        _ if is_lost(edition) => (State::LostAtSource, &*edition.reason),
+        Some(copy) if is_lost(copy) => (State::LostAtSource, &*copy.reason),
+        Some(copy) if copy.lag_behind(edition) == 0 => return (State::Current, None),
+        _ if !matches!(view.link(), LinkState::Here | LinkState::Up) => {
+            (State::Unreachable, &*view.reason)
+        }
+        Some(copy) if copy.deviation() == Deviation::Refused => (State::Refused, &*copy.reason),
+        _ => (
+            State::Behind,
+            "its leader has not reported the change in time",
+        ),
+    };
+    (state, Some(reason.to_owned()))
+}

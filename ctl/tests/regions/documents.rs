@@ -1,0 +1,289 @@
+//! Documents, API keys and overrides on their way from the source to the other regions.
+
+use std::fs;
+
+use serde_json::{Value, json};
+use weir_testkit::{Ran, World, Znodes, wait_until};
+
+use crate::requests::support::{
+    Answers as _, add_key, document, gate_beside, service, weir, with_file,
+};
+
+const LOST: &str = "make another region the source";
+
+fn run(world: &World, region: &str, words: &str) -> Ran {
+    weir(world.node(region), words)
+}
+
+fn znodes(world: &World, region: &str) -> Znodes {
+    Znodes::below(
+        &world.zookeeper.connect_string(),
+        &format!("/weir/{region}"),
+    )
+}
+
+fn limits(rate: u32) -> String {
+    format!(
+        "version = 1\n[[limit]]\nname = \"dns\"\nrate = \"{rate}M packets/s\"\nscope = \"world\"\n"
+    )
+}
+
+fn requests(mark: &str) -> String {
+    document(([127, 0, 0, 1], 9).into(), mark)
+}
+
+/// Returns true if a file is in force in a region.
+fn has(world: &World, region: &str, file: &str) -> bool {
+    let ran = with_file(
+        world.node(region),
+        &format!("diff - --json --region {region}"),
+        file,
+    );
+    ran.code == Some(0) && ran.json()["changes"] == json!([])
+}
+
+fn latest(world: &World, region: &str, document: &str) -> Value {
+    run(
+        world,
+        region,
+        &format!("history --json --document {document} --region {region}"),
+    )
+    .json()["versions"][0]
+        .take()
+}
+
+/// Returns the listings of a region's own API keys and overrides.
+fn records(world: &World, region: &str) -> String {
+    ["key", "customer"]
+        .map(|command| {
+            run(
+                world,
+                region,
+                &format!("{command} list --json --region {region}"),
+            )
+            .output
+        })
+        .concat()
+}
+
+#[track_caller]
+fn wait_for_status(world: &World, region: &str, text: &str) {
+    wait_until(&format!("the status in {region} has {text:?}"), || {
+        run(world, region, "status").printed().contains(text)
+    });
+}
+
+#[track_caller]
+fn wait_for_gauge(world: &World, region: &str, value: u8) {
+    wait_until(&format!("the gauge of {region} is {value}"), || {
+        let page = world.node(region).page("/metrics").unwrap_or_default();
+        page.contains(&format!("\nweir_region_documents_current {value}\n"))
+    });
+}
+
+#[test]
+fn changes_reach_all_regions() {
+    let mut world = World::start();
+    keys_and_overrides_reach_a_gate_also_after_a_cut(&world);
+    trials_run_in_each_region(&world);
+    a_regional_file_stays_until_the_next_version(&mut world);
+    a_member_that_is_too_old_is_named(&world);
+}
+
+fn keys_and_overrides_reach_a_gate_also_after_a_cut(world: &World) {
+    let gate = gate_beside(world.node("ap"));
+    let applied = with_file(
+        world.node("eu"),
+        "apply - --json",
+        &document(service(), "first"),
+    )
+    .json();
+    for (index, (name, _)) in World::PORTIONS.into_iter().enumerate() {
+        assert_eq!(applied["regions"][index]["name"], name);
+        assert_eq!(applied["regions"][index]["state"], "current");
+    }
+    assert!(
+        latest(world, "ap", "requests")["author"]
+            .to_string()
+            .contains("ada@")
+    );
+    let key = add_key(world.node("eu"), "acme");
+    gate.answers("/closed", &key, "200 acme");
+    run(world, "eu", "customer set partners/acme --suspend").expect(0, &["ap      current"]);
+    gate.answers("/closed", &key, "403");
+    run(world, "us", "customer unset partners/acme --all").text();
+    gate.answers("/closed", &key, "200 acme");
+    let rows =
+        String::from_iter((0..500).map(|number| format!("partners,c{number},key-{number:032}\n")));
+    with_file(
+        world.node("eu"),
+        "key import -",
+        &format!("auth,customer,key\n{rows}"),
+    )
+    .expect(0, &["ap      current"]);
+    assert_eq!(records(world, "ap"), records(world, "us"));
+
+    world.cut("ap");
+    run(world, "eu", "key revoke partners acme").expect(
+        1,
+        &["ap is unreachable", "by itself", "accepts each revoked key"],
+    );
+    let added = run(world, "us", "key add partners late");
+    added.expect(1, &["eu      current", "ap      unreachable"]);
+    wait_for_status(world, "us", "2 behind");
+    world.heal("ap");
+    gate.answers("/closed", added.output.trim(), "200 late");
+    gate.answers("/closed", &key, "401");
+    world.wait_until_settled();
+}
+
+fn trials_run_in_each_region(world: &World) {
+    for (kind, files) in [
+        ("packets", [1, 2].map(limits)),
+        ("requests", ["1", "2"].map(requests)),
+    ] {
+        for (file, end) in files.iter().zip(["confirm", "rollback"]) {
+            world.apply("eu", file, &["--confirm-within", "1h"]).text();
+            assert!(has(world, "ap", file));
+            assert!(latest(world, "ap", kind)["confirm_within_ms"].is_u64());
+            run(world, "eu", &format!("{end} --document {kind}")).expect(0, &["ap      current"]);
+            assert!(has(world, "ap", &files[0]));
+            wait_until("the trial has ended", || {
+                latest(world, "ap", kind)["confirm_within_ms"].is_null()
+            });
+        }
+    }
+
+    world
+        .apply("us", &limits(3), &["--confirm-within", "1h"])
+        .text();
+    world.cut("ap");
+    // The time runs out in this region only.
+    let ap = znodes(world, "ap");
+    let mut trial: Value =
+        serde_json::from_slice(&ap.read("/policy/current/trial").unwrap()).unwrap();
+    trial["left_ms"] = 0.into();
+    ap.write("/policy/current/trial", trial.to_string().as_bytes());
+    wait_until("the file is undone", || has(world, "ap", &limits(1)));
+    world.heal("ap");
+    world.wait_until_settled();
+    add_key(world.node("us"), "linked");
+    wait_for_status(world, "us", "trial undone");
+    run(world, "us", "confirm").text();
+    assert!(has(world, "ap", &limits(3)));
+}
+
+fn a_regional_file_stays_until_the_next_version(world: &mut World) {
+    assert!(
+        !world
+            .apply("us", &limits(4), &["--region", "eu"])
+            .text()
+            .contains("REGION")
+    );
+    wait_for_status(world, "us", "own file");
+    let revision = latest(world, "us", "packets")["version"].take();
+    world
+        .apply(
+            "us",
+            &world.file("us", &[("us", 30), ("eu", 35), ("ap", 35)]),
+            &[],
+        )
+        .text();
+    world.wait_until_settled();
+    assert_ne!(latest(world, "us", "packets")["version"], revision);
+    znodes(world, "eu").delete(&["/world"]);
+    world.node_mut("eu").stop();
+    world.node_mut("eu").restart();
+    world.wait_until_settled();
+    add_key(world.node("us"), "restarted");
+    wait_for_gauge(world, "eu", 0);
+    assert!(has(world, "eu", &limits(4)));
+    world.apply("us", &limits(3), &[]).text();
+    assert!(has(world, "eu", &limits(3)));
+    wait_for_gauge(world, "eu", 1);
+
+    let slower = requests("1").replace("auth = []", "auth = []\ntimeout = \"9s\"");
+    world
+        .apply("eu", &slower, &["--to", "10%"])
+        .expect(0, &["only in the region eu"]);
+    let name = run(world, "eu", "experiment --json").json()["experiments"][0]["name"].take();
+    world
+        .weir("eu", &["experiment", "adopt", name.as_str().unwrap()])
+        .expect(0, &["only in the region eu"]);
+    wait_for_gauge(world, "eu", 0);
+}
+
+fn a_member_that_is_too_old_is_named(world: &World) {
+    const ID: &str = "00000000-0000-0000-0000-000000000009";
+    let record = json!({"node": ID, "name": "ap-old", "address": "", "version": "0.0.9", "weight": 1, "boot_id": "", "reads": 1});
+    let path = format!("/live/{ID}");
+    let ap = znodes(world, "ap");
+    ap.create(&[(&path, record.to_string())]);
+    world.apply("us", &requests("5"), &[]).expect(
+        1,
+        &["ap      refused", "ap-old (version 0.0.9) cannot read"],
+    );
+    ap.delete(&[&path]);
+    wait_until("the region has tried again", || {
+        has(world, "ap", &requests("5"))
+    });
+}
+
+#[test]
+fn a_source_that_has_lost_data_empties_no_other_region() {
+    const DATA: [&str; 3] = ["/requests", "/api-keys", "/customers"];
+    let mut world = World::start();
+    let us = znodes(&world, "us");
+    let older_record = us.read("/world").unwrap();
+    world.apply("us", &requests("first"), &[]).text();
+    add_key(world.node("us"), "acme");
+    run(&world, "us", "customer set partners/acme --suspend").text();
+
+    // The node has its copies, so nothing is lost.
+    us.delete(&DATA);
+    add_key(world.node("us"), "second");
+    run(&world, "us", "customer set partners/second --suspend").text();
+    world.apply("us", &requests("second"), &[]).text();
+    let kept = records(&world, "us");
+    let backup = world.path("backup").display().to_string();
+    world.weir("us", &["backup", &backup]).text();
+
+    // The source notices the first loss itself. After the second, only the other regions have the last editions.
+    for loses_editions in [false, true] {
+        world.node_mut("us").stop();
+        us.delete(&DATA);
+        fs::remove_file(world.node("us").path("state/requests.json")).unwrap();
+        if loses_editions {
+            us.write("/world", &older_record);
+            fs::remove_file(world.node("us").path("state/world.json")).unwrap();
+        }
+        world.node_mut("us").restart();
+        world.wait_until_settled();
+        world.apply("us", &requests("anew"), &[]).fails_with(LOST);
+        run(&world, "us", "key add partners anew").fails_with(LOST);
+        run(&world, "us", "customer set partners/anew --suspend").fails_with(LOST);
+        wait_for_status(&world, "eu", "lost changes of the overrides");
+        assert_eq!(records(&world, "eu"), kept);
+        assert!(has(&world, "eu", &requests("second")));
+    }
+
+    world.weir("us", &["restore", &backup, "--force"]).text();
+    let restored = records(&world, "us");
+    assert_ne!(restored, kept);
+    wait_until("the restore has reached a region", || {
+        records(&world, "eu") == restored
+    });
+    wait_for_gauge(&world, "eu", 1);
+
+    // An older table of overrides counts within a fleet, but not in the world.
+    for shard in us.children("/customers") {
+        us.delete(&[&format!("/customers/{shard}")]);
+    }
+    wait_for_status(&world, "eu", "lost changes of the overrides");
+    world
+        .apply("eu", &world.file("eu", &World::PORTIONS), &[])
+        .text();
+    wait_until("the former source has caught up", || {
+        records(&world, "us") == restored
+    });
+}

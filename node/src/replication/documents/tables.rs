@@ -1,0 +1,89 @@
+//! Makes this region's API keys and overrides equal to the source's.
+//!
+//! Removals come first. So a key is revoked even while a member is too old for another one, and a full shard has room.
+
+use std::collections::BTreeMap;
+
+use tonic::Status;
+use weir_coord::zookeeper::table::{Change, Row as _};
+use weir_model::requests::{ApiKey, Override, Requests};
+use weir_system::in_background;
+
+use crate::{
+    editions::Rows,
+    requests::{LocalCopy, status},
+};
+
+pub(super) async fn store_keys(copy: &LocalCopy, offered: Rows<ApiKey>) -> Result<(), Status> {
+    let (mut stored, own, _) = copy.editions().keys().await.map_err(status)?;
+    let count = offered.shards().map(|shard| shard.rows().len()).sum();
+    let (revoked, added, expires) = in_background(move || {
+        let revoked = own
+            .missing_in(&offered, 0)
+            .filter(|(_, successor)| successor.is_none());
+        let revoked = BTreeMap::from_iter(revoked.map(|(key, _)| (key.id(), None)));
+        let added = BTreeMap::from_iter(
+            offered
+                .missing_in(&own, 0)
+                .map(|(key, _)| (key.id(), Some(key.clone()))),
+        );
+        let expires = added
+            .values()
+            .flatten()
+            .any(|key| key.expires_at_seconds.is_some());
+        (revoked, added, expires)
+    })
+    .await;
+    if !revoked.is_empty() {
+        copy.store()
+            .copy_keys(stored.clone(), revoked)
+            .await
+            .map_err(status)?;
+        stored = copy.store().keys(&stored).await.map_err(status)?;
+    }
+    if added.is_empty() {
+        return Ok(());
+    }
+    if expires {
+        copy.check_readers(ApiKey::EXPIRY_LEVEL, "accept keys that expire")
+            .await?;
+    }
+    copy.check_room_for_keys(&stored, count).await?;
+    copy.store().copy_keys(stored, added).await.map_err(status)
+}
+
+pub(super) async fn store_overrides(
+    copy: &LocalCopy,
+    offered: Rows<Override>,
+) -> Result<(), Status> {
+    let own = copy.editions().known_overrides().await.map_err(status)?;
+    let now_ms = copy.world().now_ms();
+    let (removals, new) = in_background(move || {
+        let removed = own
+            .missing_in(&offered, now_ms)
+            .filter(|(_, successor)| successor.is_none());
+        let removals = removed.map(|(row, _)| Change::Remove {
+            key: row.key().clone(),
+            origin: Some(row.origin().to_owned()),
+        });
+        let new = offered.missing_in(&own, now_ms).map(|(row, _)| row.clone());
+        (Vec::from_iter(removals), Vec::from_iter(new))
+    })
+    .await;
+    copy.change_overrides(removals).await?;
+    if new.is_empty() {
+        return Ok(());
+    }
+    let document = copy.document().borrow().clone();
+    let none = Requests::default();
+    copy.check_readers_of_overrides().await?;
+    copy.check_readers_of(
+        &new,
+        document
+            .as_ref()
+            .map_or(&none, |document| &document.requests),
+    )
+    .await?;
+    copy.change_overrides(new.into_iter().map(Change::Put).collect())
+        .await
+}
