@@ -19,6 +19,7 @@ fn put(origin: &str) -> Vec<Change<Ban>> {
         origin: origin.to_owned(),
         ends_at_ms: u64::MAX,
         reason: String::new(),
+        copied_from: None,
     })]
 }
 
@@ -76,11 +77,11 @@ async fn an_unreadable_znode_keeps_its_last_rows() {
     assert_eq!(bans.change(put("b")).await, [Ok(Outcome::Stored)]);
     until_origins(&table(&nodes[0], Snapshot::default()), &["a", "b"], 0).await;
 
-    let newer = b"{\"format\":2}";
+    let newer = b"{\"format\":3}";
     overwrite(&client, ZNODE, newer).await;
     until_origins(&bans, &["a", "b"], 1).await;
     let refused = bans.change(put("c")).await;
-    assert!(matches!(&refused[..], [Err(ChangeError::Unchanged(why))] if why.contains("format 2")));
+    assert!(matches!(&refused[..], [Err(ChangeError::Unchanged(why))] if why.contains("format 3")));
     assert_eq!(client.get_data(ZNODE).await.unwrap().0, newer);
 
     overwrite(&client, ZNODE, &older).await;

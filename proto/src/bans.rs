@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use thiserror::Error;
-use weir_model::{ban::banned_prefix, prefix::Prefix};
+use weir_model::{ban::banned_prefix, prefix::Prefix, world::is_region_name};
 
 use crate::{WireError, gate::v1::FeedBan};
 
@@ -38,6 +38,13 @@ pub fn check_label(label: &str) -> Result<(), LabelError> {
         true => Err(LabelError::Control),
         false => Ok(()),
     }
+}
+
+/// Returns the region and the rest of an origin that has the form in which a world lists them, such as `eu/edge-3`.
+#[must_use]
+pub fn split_listed_origin(origin: &str) -> Option<(&str, &str)> {
+    let parts = origin.split_once('/');
+    parts.filter(|(region, rest)| is_region_name(region) && check_label(rest).is_ok())
 }
 
 impl FeedBan {

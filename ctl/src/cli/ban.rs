@@ -8,7 +8,7 @@ use weir_model::{
     prefix::Prefix,
     time::go_duration,
 };
-use weir_proto::bans::check_label;
+use weir_proto::bans::{check_label, split_listed_origin};
 
 use crate::source::Source;
 
@@ -57,7 +57,7 @@ pub(crate) struct Unban {
     #[command(flatten)]
     pub(crate) targets: Targets,
     /// Remove only the bans of this origin [default: those of all origins].
-    #[arg(long, value_name = "NAME", value_parser = origin)]
+    #[arg(long, value_name = "NAME", value_parser = listed_origin)]
     pub(crate) origin: Option<String>,
 }
 
@@ -121,4 +121,9 @@ fn origin(text: &str) -> Result<String, String> {
         "" => Err(String::from("expected a name")),
         _ => label(text),
     }
+}
+
+/// Also accepts the longest origin with its region before it, as `weir bans` prints it.
+fn listed_origin(text: &str) -> Result<String, String> {
+    split_listed_origin(text).map_or_else(|| origin(text), |_| Ok(text.to_owned()))
 }

@@ -10,7 +10,7 @@ use weir_coord::zookeeper::{
 use weir_model::prefix::Prefix;
 use weir_system::in_background;
 
-use super::protection::Protection;
+use super::{protection::Protection, regions::Regions};
 
 /// The banned prefixes of one shard in their order, each with its latest end in milliseconds since 1970.
 pub(crate) type BannedPrefixes = Arc<[(Prefix, u64)]>;
@@ -23,6 +23,8 @@ pub(crate) struct InForce {
     pub(crate) protection: Arc<Protection>,
     /// The enforced ones, by shard. A shard that has not changed stays the same [`Arc`].
     pub(crate) shards: Vec<BannedPrefixes>,
+    /// The source of the region's name in listed origins.
+    pub(super) regions: Option<Regions>,
 }
 
 impl InForce {
@@ -32,6 +34,7 @@ impl InForce {
             shards: shards.map(|shard| banned(shard, &protection)).collect(),
             stored,
             protection,
+            regions: None,
         }
     }
 
@@ -52,6 +55,7 @@ impl InForce {
             stored,
             protection,
             shards,
+            regions: self.regions.clone(),
         }
     }
 }

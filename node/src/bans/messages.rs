@@ -13,10 +13,10 @@ use weir_model::{
 };
 use weir_proto::{
     admin::v1,
-    bans::{MAX_BANS, check_label},
+    bans::{MAX_BANS, check_label, split_listed_origin},
 };
 
-use super::{InForce, Protection, store::Changed};
+use super::{InForce, Protection, regions::Regions, store::Changed};
 
 /// Checks all entries of a request. The error names the first invalid one.
 pub(super) fn check_all<Entry, T>(
@@ -51,12 +51,18 @@ pub(super) fn check_ban(new: v1::NewBan, default_origin: &str, now_ms: u64) -> R
         },
         ends_at_ms: now_ms + new.duration_ms,
         reason: checked_label("reason", new.reason)?,
+        copied_from: None,
     })
 }
 
 /// Checks the bans to remove, and returns their prefix and their origin.
 pub(super) fn check_selector(bans: v1::BanSelector) -> Result<(Prefix, Option<String>), String> {
-    let origin = bans.origin.map(|origin| checked_label("origin", origin));
+    let origin = bans
+        .origin
+        .map(|origin| match split_listed_origin(&origin) {
+            Some(_) => Ok(origin),
+            None => checked_label("origin", origin),
+        });
     Ok((check_prefix(&bans.prefix)?, origin.transpose()?))
 }
 
@@ -97,38 +103,6 @@ impl Admitted {
     }
 }
 
-/// The bans that a request removes.
-#[derive(Default)]
-pub(super) struct Selected {
-    pub(super) changes: Vec<Change<Ban>>,
-    /// The prefix of each change.
-    pub(super) prefixes: Vec<Prefix>,
-    /// The prefixes that come without an origin.
-    pub(super) of_all_origins: BTreeSet<Prefix>,
-    /// Those prefixes, and the ones with the origin of bans by `ban_for`.
-    pub(super) of_limits: BTreeSet<Prefix>,
-}
-
-impl Selected {
-    pub(super) fn new(selectors: Vec<(Prefix, Option<String>)>) -> Self {
-        let mut selected = Self::default();
-        for (key, origin) in selectors {
-            if origin.is_none() {
-                selected.of_all_origins.insert(key);
-            }
-            if origin
-                .as_ref()
-                .is_none_or(|origin| origin == super::LIMIT_ORIGIN)
-            {
-                selected.of_limits.insert(key);
-            }
-            selected.prefixes.push(key);
-            selected.changes.push(Change::Remove { key, origin });
-        }
-        selected
-    }
-}
-
 /// Sums up the changes that have failed; `None` if there are none.
 pub(super) fn failure(results: &[Changed]) -> Option<v1::BanFailure> {
     let errors = || results.iter().filter_map(|result| result.as_ref().err());
@@ -150,10 +124,23 @@ pub(super) fn removed(results: &[Changed]) -> impl Iterator<Item = &Ban> {
 }
 
 impl InForce {
+    /// Returns the name of this fleet's region; `None` outside a world.
+    pub(super) fn region(&self) -> Option<&str> {
+        self.regions.as_ref().and_then(Regions::own_name)
+    }
+
+    /// Returns the origin as operators see it, which is the same in all regions of a world.
+    pub(super) fn listed_origin(&self, ban: &Ban) -> String {
+        match ban.region().or_else(|| self.region()) {
+            Some(region) => format!("{region}/{}", ban.written_origin()),
+            None => ban.origin.clone(),
+        }
+    }
+
     pub(super) fn describe(&self, ban: &Ban, now_ms: u64) -> v1::Ban {
         v1::Ban {
             prefix: ban.prefix.to_string(),
-            origin: ban.origin.clone(),
+            origin: self.listed_origin(ban),
             reason: ban.reason.clone(),
             left_ms: ban.ends_at_ms.saturating_sub(now_ms),
             ends_at_ms: ban.ends_at_ms,
@@ -174,7 +161,8 @@ impl InForce {
     /// Describes all bans, by prefix and origin.
     pub(super) fn describe_all(&self, now_ms: u64) -> Vec<v1::Ban> {
         let mut bans = Vec::from_iter(self.stored.rows(now_ms));
-        bans.sort_unstable_by_key(|ban| (ban.prefix, &ban.origin));
+        let own = self.region();
+        bans.sort_by_cached_key(|ban| (ban.prefix, ban.region().or(own), ban.written_origin()));
         Vec::from_iter(bans.into_iter().map(|ban| self.describe(ban, now_ms)))
     }
 }

@@ -8,7 +8,9 @@ mod feed;
 mod in_force;
 mod messages;
 mod protection;
+mod regions;
 mod saved;
+mod selection;
 mod service;
 mod store;
 
@@ -24,9 +26,10 @@ pub(crate) use in_force::{BannedPrefixes, InForce};
 pub(crate) use protection::Protection;
 pub(crate) use saved::FILE;
 pub use service::BansService;
-pub(crate) use store::Store;
+pub(crate) use store::{Changed, Store};
 
-use crate::config::ManagementEntry;
+use crate::{config::ManagementEntry, world::World};
+use regions::Regions;
 use saved::SavedFile;
 
 /// The origin under which replies list a ban by `ban_for`.
@@ -49,6 +52,8 @@ pub struct BanHost<'h> {
     pub state_dir: &'h Path,
     /// Its management traffic.
     pub management: &'h [ManagementEntry],
+    /// The place of its fleet in a world; `None` on a host alone.
+    pub world: Option<World>,
 }
 
 /// The state of a host before its daemon runs.
@@ -64,6 +69,11 @@ pub struct Inherited {
 #[derive(Clone, Debug)]
 pub struct Bans {
     store: Store,
+    /// `None` on a host alone.
+    regions: Option<Regions>,
+    /// The prefixes of `except` and `management`.
+    own_protection: watch::Sender<Protection>,
+    /// Those prefixes, and the nodes of all regions.
     protection: watch::Sender<Arc<Protection>>,
     /// False until a host without a saved policy has read the fleet's `except`. It neither enforces nor saves
     /// further bans until then, since any of them may be protected.
@@ -89,11 +99,15 @@ impl Bans {
         let has_except = watch::Sender::new(inherited.except.is_some() || zookeeper.is_none());
         let held = inherited.held.unwrap_or_default();
         let store = Store::open(file, zookeeper, held, has_except.subscribe()).await;
-        let protection = Protection::new(&inherited.except.unwrap_or_default(), host.management);
+        let regions = host.world.map(Regions::new);
+        let own_protection =
+            Protection::new(&inherited.except.unwrap_or_default(), host.management);
+        let protection = own_protection.with_nodes(regions.iter().flat_map(Regions::nodes));
         let protection = watch::Sender::new(Arc::new(protection));
         let first = store.copy().borrow().clone();
         let first_protection = protection.borrow().clone();
-        let first = in_background(|| InForce::new(first, first_protection)).await;
+        let mut first = in_background(|| InForce::new(first, first_protection)).await;
+        first.regions.clone_from(&regions);
         let (sender, in_force) = watch::channel(first);
         let follow = in_force::follow(store.copy(), protection.subscribe(), sender);
         spawn_once_set(has_except.subscribe(), follow);
@@ -102,8 +116,10 @@ impl Bans {
             has_interfaces && (entry.from.is_empty() || from_anywhere)
         };
         let open = host.management.iter().filter(is_open);
-        Self {
+        let bans = Self {
             store,
+            regions,
+            own_protection: watch::Sender::new(own_protection),
             protection,
             has_except,
             in_force,
@@ -111,7 +127,9 @@ impl Bans {
             confirmations: Confirmations::default(),
             default_origin: host.name.into(),
             open_management: open.map(ToString::to_string).collect(),
-        }
+        };
+        tokio::spawn(bans.clone().protect_nodes());
+        bans
     }
 
     pub(crate) const fn store(&self) -> &Store {
@@ -135,10 +153,26 @@ impl Bans {
 
     /// Replaces the prefixes that are never banned.
     pub(crate) fn set_protection(&self, protection: Protection) {
+        self.own_protection.send_replace(protection);
+        self.update_protection();
+        self.has_except.send_replace(true);
+    }
+
+    fn update_protection(&self) {
+        let nodes = self.regions.iter().flat_map(Regions::nodes);
+        let protection = self.own_protection.borrow().with_nodes(nodes);
         if *self.protection() != protection {
             self.protection.send_replace(Arc::new(protection));
         }
-        self.has_except.send_replace(true);
+    }
+
+    /// Follows the `nodes` of each later regions file.
+    async fn protect_nodes(self) -> Option<()> {
+        let mut records = self.regions.as_ref()?.world.store().copy();
+        loop {
+            self.update_protection();
+            records.changed().await.ok()?;
+        }
     }
 
     /// Records that the kernel has the bans of this generation of the copy.

@@ -1,4 +1,4 @@
-//! The prefixes that are never banned: `except` in `[bans]`, and the sources of `management`.
+//! The prefixes that are never banned: `except` in `[bans]`, the sources of `management`, and the `nodes` of regions.
 
 use std::fmt;
 
@@ -11,6 +11,7 @@ use crate::config::ManagementEntry;
 enum Setting {
     Except,
     Management,
+    Nodes,
 }
 
 /// A prefix that no ban may overlap.
@@ -25,6 +26,7 @@ impl fmt::Display for Protected {
         let setting = match self.setting {
             Setting::Except => "`except` of `[bans]`",
             Setting::Management => "`from` of `management`",
+            Setting::Nodes => "`nodes` of the regions file",
         };
         write!(f, "{} in {setting}", self.prefix)
     }
@@ -44,6 +46,19 @@ impl Protection {
         let of = |setting| move |&prefix| Protected { prefix, setting };
         let mut all = Vec::from_iter(except.iter().map(of(Setting::Except)));
         all.extend(sources.map(of(Setting::Management)));
+        Self::of_all(all)
+    }
+
+    /// Adds the addresses by which regions reach each other.
+    pub(super) fn with_nodes(&self, nodes: impl IntoIterator<Item = Prefix>) -> Self {
+        let nodes = nodes.into_iter().map(|prefix| Protected {
+            prefix,
+            setting: Setting::Nodes,
+        });
+        Self::of_all(nodes.chain(self.0.iter().copied()).collect())
+    }
+
+    fn of_all(mut all: Vec<Protected>) -> Self {
         all.sort_unstable();
         all.dedup_by(|later, earlier| earlier.prefix.contains(later.prefix));
         Self(all)

@@ -12,14 +12,14 @@ use tokio::{sync::watch, time::sleep};
 use tracing::error;
 use weir_coord::zookeeper::{
     Ban,
-    table::{Freshness, Snapshot},
+    table::{Freshness, Row as _, Snapshot},
 };
 use weir_system::{durable, unix_ms};
 
 /// The file's name in the state directory.
 pub(crate) const FILE: &str = "bans.json";
-/// The version of the file's format.
-const VERSION: u32 = 1;
+/// The first version of the file's format. A file has the highest version that one of its rows needs.
+const FIRST_VERSION: u32 = 1;
 /// The pause after a write of the copy is at least this long.
 const MIN_PAUSE: Duration = Duration::from_millis(100);
 /// The pause grows by this for each row, to under 3 s. That bounds both the load of the disk and the copy's age.
@@ -68,10 +68,11 @@ impl SavedFile {
 
     fn decode(&self, bytes: &[u8]) -> io::Result<Option<Snapshot<Ban>>> {
         let content: Content<Ban> = serde_json::from_slice(bytes)?;
-        if content.version != VERSION {
+        if !(FIRST_VERSION..=Ban::NEWEST_FORMAT).contains(&content.version) {
             return Err(io::Error::other(format!(
-                "it has version {}, expected {VERSION}",
-                content.version
+                "it has version {}, expected {FIRST_VERSION} to {}",
+                content.version,
+                Ban::NEWEST_FORMAT
             )));
         }
         let mut saved = Snapshot::default();
@@ -85,7 +86,7 @@ impl SavedFile {
 
     fn encode(&self, bans: &Snapshot<Ban>) -> io::Result<Vec<u8>> {
         Ok(serde_json::to_vec(&Content {
-            version: VERSION,
+            version: bans.rows(0).map(Ban::format).max().unwrap_or(FIRST_VERSION),
             fleet: self.fleet.to_string(),
             table_created_at_ms: bans.created_at_ms,
             // This host's clock may be wrong, and its copy may have to restore the fleet's table.
@@ -143,6 +144,7 @@ mod tests {
                 origin: "edge-1".to_owned(),
                 ends_at_ms,
                 reason: String::new(),
+                copied_from: None,
             });
         }
         file.write(&bans).unwrap();
@@ -152,7 +154,7 @@ mod tests {
 
         let text = fs::read_to_string(&file.path).unwrap();
         let cut = (0..text.len()).map(|length| text[..length].to_owned());
-        for damaged in cut.chain([text.replace("\"version\":1", "\"version\":2")]) {
+        for damaged in cut.chain([text.replace("\"version\":1", "\"version\":3")]) {
             fs::write(&file.path, &damaged).unwrap();
             assert!(file.read().is_none(), "{damaged}");
             let kept = fs::read_to_string(directory.path().join("bans.json.unreadable"));

@@ -19,7 +19,9 @@ use weir_tls::Role;
 
 use super::{
     Bans,
-    messages::{self, Admitted, Selected},
+    messages::{self, Admitted},
+    regions,
+    selection::Selected,
     store::Changed,
 };
 use crate::rpc::{
@@ -44,9 +46,9 @@ impl Bans {
         weir_system::in_background(move || {
             let now_ms = unix_ms();
             let rows = in_force.stored.rows(now_ms);
-            let mut found = Vec::from_iter(
-                rows.filter(|ban| filter.matches_ban(ban.prefix, &ban.origin, &ban.reason)),
-            );
+            let mut found = Vec::from_iter(rows.filter(|ban| {
+                filter.matches_ban(ban.prefix, &in_force.listed_origin(ban), &ban.reason)
+            }));
             found.sort_unstable_by_key(|ban| (std::cmp::Reverse(ban.ends_at_ms), ban.prefix));
             let mut listing = Listing::new(found, |ban| in_force.describe(ban, now_ms));
             listing.is_stale = in_force.stored.freshness != Freshness::Current;
@@ -84,6 +86,28 @@ impl BansService {
         (results, failure)
     }
 
+    /// Removes bans from this fleet's store, and from this host.
+    async fn remove(&self, selected: Selected) -> v1::UnbanReply {
+        let release = |reply_to| DaemonRequest::Release(selected.of_all_origins, reply_to);
+        let released = ask(self.request_sender.clone(), release).await;
+        let lift = |reply_to| DaemonRequest::LiftLimitBans(selected.of_limits, reply_to);
+        let lifted = ask(self.request_sender.clone(), lift).await;
+        let local = released.into_iter().chain(lifted).flatten();
+        let (results, failure) = self.change(selected.changes).await;
+        let by_limits = self.limit_bans_covering(&selected.prefixes).await;
+        let in_force = self.bans.in_force.borrow().clone();
+        let now_ms = unix_ms();
+        let removed = messages::removed(&results).map(|ban| in_force.describe(ban, now_ms));
+        let mut remaining = in_force.describe_covering(&selected.prefixes, now_ms);
+        remaining.extend(by_limits);
+        v1::UnbanReply {
+            removed: removed.chain(local).collect(),
+            remaining,
+            failure,
+            unreached_regions: Vec::new(),
+        }
+    }
+
     /// Returns this host's bans by `ban_for`.
     async fn limit_bans(&self) -> Vec<(Prefix, v1::Ban)> {
         let bans = ask(self.request_sender.clone(), DaemonRequest::LimitBans).await;
@@ -118,6 +142,7 @@ impl v1::bans_server::Bans for BansService {
             default_origin: self.bans.default_origin.to_string(),
             old_members: old_members.unwrap_or_default(),
             open_management: self.bans.open_management.to_vec(),
+            region: self.bans.in_force.borrow().region().map(str::to_owned),
             ..v1::BanReply::default()
         };
         if request.only_checks || !(reply.protected.is_empty() || request.skips_protected) {
@@ -146,29 +171,21 @@ impl v1::bans_server::Bans for BansService {
     async fn unban(&self, mut request: Request<v1::UnbanRequest>) -> Answer<v1::UnbanReply> {
         check_permission(&request, Role::Operate)?;
         set_author(&mut request, |message| &mut message.author)?;
-        let v1::UnbanRequest { bans, author } = request.into_inner();
-        let Selected {
-            changes,
-            prefixes,
-            of_all_origins,
-            of_limits,
-        } = Selected::new(messages::check_all(bans, messages::check_selector)?);
-        let release = |reply_to| DaemonRequest::Release(of_all_origins, reply_to);
-        let released = ask(self.request_sender.clone(), release).await;
-        let lift = |reply_to| DaemonRequest::LiftLimitBans(of_limits, reply_to);
-        let lifted = ask(self.request_sender.clone(), lift).await;
-        let local = released.into_iter().chain(lifted).flatten();
-        let (results, failure) = self.change(changes).await;
-        let by_limits = self.limit_bans_covering(&prefixes).await;
+        let reach = request.get_ref().reach();
+        let v1::UnbanRequest { bans, author, .. } = request.into_inner();
+        let selectors = messages::check_all(bans, messages::check_selector)?;
         let in_force = self.bans.in_force.borrow().clone();
-        let now_ms = unix_ms();
-        let removed = messages::removed(&results).map(|ban| in_force.describe(ban, now_ms));
-        let mut remaining = in_force.describe_covering(&prefixes, now_ms);
-        remaining.extend(by_limits);
-        let reply = v1::UnbanReply {
-            removed: removed.chain(local).collect(),
-            remaining,
-            failure,
+        let mut selected = Selected::new(selectors, reach, &in_force, unix_ms());
+        let elsewhere = std::mem::take(&mut selected.elsewhere);
+        let reply = match &self.bans.regions {
+            Some(regions) if !elsewhere.selectors.is_empty() => {
+                // The others come first, or the leader would copy their bans again.
+                let of_others = regions.unban(elsewhere, author.clone()).await;
+                let mut reply = self.remove(selected).await;
+                regions::merge(&mut reply, of_others);
+                reply
+            }
+            _ => self.remove(selected).await,
         };
         if let Some(first) = reply.removed.first() {
             let author = author.map(|author| author.name);
@@ -221,6 +238,7 @@ mod tests {
             name: "edge-1",
             state_dir: directory.path(),
             management: &[],
+            world: None,
         };
         let inherited = Inherited {
             held: None,

@@ -65,7 +65,7 @@ impl Store {
     }
 
     /// Returns this host's copy, with notice of its changes.
-    pub(super) fn copy(&self) -> watch::Receiver<Snapshot<Ban>> {
+    pub(crate) fn copy(&self) -> watch::Receiver<Snapshot<Ban>> {
         match self {
             Self::Fleet(table) => table.copy(),
             Self::Alone(store) => store.copy.subscribe(),
@@ -118,6 +118,7 @@ fn with_held(mut bans: Snapshot<Ban>, held: Vec<(Prefix, u64)>, now_ms: u64) -> 
                 origin: KERNEL_ORIGIN.to_owned(),
                 ends_at_ms,
                 reason: "it was in force when the node started".to_owned(),
+                copied_from: None,
             });
         }
     }
@@ -137,6 +138,7 @@ mod tests {
             origin: "edge-1".to_owned(),
             ends_at_ms: 5_000,
             reason: String::new(),
+            copied_from: None,
         });
         let held = [
             ("198.51.0.0/16", 5_001),

@@ -237,6 +237,7 @@ async fn enforce(
         name: name.unwrap_or(&group),
         state_dir: how.state_dir.as_deref().unwrap_or(state_dir),
         management: &config::default_management(&[]),
+        world: None,
     };
     let bans = Bans::start(host, None, enforcement.inherited_bans()).await;
     let (request_sender, requests) = mpsc::channel(MAX_WAITING_REQUESTS);

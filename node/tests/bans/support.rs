@@ -74,7 +74,7 @@ impl Operator {
                 prefix: prefix.to_owned(),
                 origin: origin.map(str::to_owned),
             }],
-            author: None,
+            ..v1::UnbanRequest::default()
         };
         let reply = self.call(async |mut client| Some(client.unban(request).await.unwrap()));
         reply.unwrap().into_inner()

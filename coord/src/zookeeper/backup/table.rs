@@ -62,7 +62,7 @@ impl<R: Row> SavedTable<R> {
             let is_missing = |row: &&R| {
                 let of_key = present.map_or(&[][..], |(shard, _)| shard.rows_of(row.key()));
                 let is_same = |one: &R| one.origin() == row.origin() && one.ends_at_ms() > now_ms;
-                row.ends_at_ms() > now_ms && !of_key.iter().any(is_same)
+                row.ends_at_ms() > now_ms && !row.is_copy() && !of_key.iter().any(is_same)
             };
             let missing = shard.rows().iter().filter(is_missing).cloned();
             match has_same_history && present.is_some_and(|(_, at_ms)| at_ms >= changed_at_ms) {

@@ -13,6 +13,7 @@ fn ban(prefix: &str, origin: &str, ends_at_ms: u64) -> Ban {
         origin: origin.to_owned(),
         ends_at_ms,
         reason: "a \"scanner\"".to_owned(),
+        copied_from: None,
     }
 }
 
@@ -25,6 +26,27 @@ fn the_format_and_the_hash_never_change() {
     assert_eq!(shard.rows(), [expected]);
     assert_eq!(shard.encode(), stored);
     assert_eq!(Ban::shard_of(&"2001:db8:7::/48".parse().unwrap()), 0x72);
+}
+
+#[test]
+fn copies_have_a_format_and_origins_of_their_own() {
+    let stored = concat!(
+        r#"{"format":2,"rows":[["198.51.100.7/32","a",1,"",["eu","00000000-0000-0000-0000-000000000007"]],"#,
+        r#"["198.51.100.7/32","eu/a",1,""]]}"#
+    );
+    let shard = Shard::<Ban>::decode(0x8d, stored.as_bytes()).unwrap();
+    let origins = shard
+        .rows()
+        .iter()
+        .map(|ban| (ban.region(), ban.written_origin()));
+    assert!(origins.eq([(Some("eu"), "a"), (None, "eu/a")]));
+    assert_eq!(shard.encode(), stored.as_bytes());
+    for invalid in [
+        stored.replace("eu/a", "eu\\tb"),
+        stored.replace("\"eu\"", "\"EU\""),
+    ] {
+        assert!(Shard::<Ban>::decode(0x8d, invalid.as_bytes()).is_err());
+    }
 }
 
 #[test]
@@ -49,8 +71,8 @@ fn invalid_znodes_are_unreadable() {
         );
     }
     assert_eq!(
-        decode(r#"{"format":2,"rows":7}"#),
-        Err(Unreadable::Newer(2))
+        decode(r#"{"format":3,"rows":7}"#),
+        Err(Unreadable::Newer(3))
     );
 }
 

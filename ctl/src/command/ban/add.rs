@@ -52,6 +52,9 @@ pub(in crate::command) fn run(cli: &Cli, arguments: &cli::Ban) -> anyhow::Result
     let (reply, shortfall) = with_runtime(async { Ok(store(cli, bans, &mut targets).await) })?;
     let default_origin = Some(&*reply.default_origin).filter(|name| !name.is_empty());
     let origin = arguments.origin.as_deref().or(default_origin);
+    let in_region = reply.region.as_ref().zip(origin);
+    let listed = in_region.map(|(region, origin)| format!("{region}/{origin}"));
+    let origin = listed.as_deref().or(origin);
     targets.print_problems();
     if cli.json {
         print_json(&Outcome {

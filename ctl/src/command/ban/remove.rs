@@ -27,6 +27,9 @@ struct Outcome<'a> {
     removed: Vec<Ban>,
     /// The bans that still cover a prefix of the command.
     remaining: Vec<Ban>,
+    /// The regions that have not confirmed the removal.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    unreached_regions: Vec<String>,
     problems: &'a [Problem],
     #[serde(flatten)]
     shortfall: &'a Shortfall,
@@ -41,6 +44,7 @@ pub(in crate::command) fn run(cli: &Cli, arguments: &Unban) -> anyhow::Result<Ex
         ok: shortfall.error.is_none(),
         removed: reply.removed.into_iter().map(Ban::from).collect(),
         remaining: reply.remaining.into_iter().map(Ban::from).collect(),
+        unreached_regions: reply.unreached_regions,
         problems: &targets.problems,
         shortfall: &shortfall,
     };
@@ -48,6 +52,11 @@ pub(in crate::command) fn run(cli: &Cli, arguments: &Unban) -> anyhow::Result<Ex
         print_json(&outcome)?;
     } else {
         print_page(&outcome, &targets, origin);
+    }
+    for region in outcome.unreached_regions.iter().filter(|_| outcome.ok) {
+        eprintln!(
+            "weir: warning: the region {region} did not respond; if it has such a ban, that will return"
+        );
     }
     Ok(shortfall.report())
 }
@@ -62,7 +71,7 @@ async fn remove(cli: &Cli, targets: &Targets, origin: Option<&str>) -> (v1::Unba
         prefix: prefix.to_string(),
         origin: origin.map(str::to_owned),
     });
-    match change::unban(cli, selectors.collect()).await {
+    match change::unban(cli, selectors.collect(), v1::UnbanReach::Unspecified).await {
         Ok(mut reply) => {
             let shortfall = Shortfall::of_reply(reply.failure.take());
             (reply, shortfall)

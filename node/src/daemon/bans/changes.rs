@@ -165,6 +165,7 @@ mod tests {
                 origin: origin.to_owned(),
                 ends_at_ms: end * 1_000,
                 reason: String::new(),
+                copied_from: None,
             });
         }
         stored

@@ -126,7 +126,8 @@ impl Bouncer<'_> {
                 prefix: prefix.to_string(),
                 origin: Some(origin.clone()),
             });
-            let reply = change::unban(self.cli, selectors.collect()).await?;
+            let reply =
+                change::unban(self.cli, selectors.collect(), v1::UnbanReach::AsWritten).await?;
             self.totals.removed += reply.removed.len();
             completed(reply.failure.as_ref())?;
         }
