@@ -143,12 +143,19 @@ fn totals(gateway: &Gateway, problem: Option<&str>) -> Figures {
         figures.services.insert(service.name, own);
     }
     let (document, counted) = (gateway.document(), gateway.admission().figures());
+    let region = gateway.admission().counting().region();
+    let portion = region.map(|region| region.portion().places.percent());
     for declared in document
         .iter()
         .flat_map(|document| &document.requests.limits)
     {
         let found = counted.binary_search_by(|one| one.limit.cmp(&declared.name));
-        let entry = found.map(|at| (declared.name.clone(), limit(declared, &counted[at])));
+        let entry = found.map(|at| {
+            (
+                declared.name.clone(),
+                limit(declared, &counted[at], portion),
+            )
+        });
         figures.limits.extend(entry);
     }
     if let Some(document) = &document {
@@ -220,7 +227,7 @@ fn throttle(throttle: &throttle::Snapshot) -> Throttle {
     }
 }
 
-fn limit(declared: &RequestLimit, counted: &LimitFigures) -> Limit {
+fn limit(declared: &RequestLimit, counted: &LimitFigures, portion: Option<u32>) -> Limit {
     let promise = if declared.is_strict {
         "strict"
     } else {
@@ -231,6 +238,7 @@ fn limit(declared: &RequestLimit, counted: &LimitFigures) -> Limit {
         per: declared.per.iter().map(ToString::to_string).collect(),
         allows: declared.describe(declared.allowance),
         is_rate: matches!(declared.allowance, Allowance::Rate { .. }),
+        portion: portion.filter(|_| declared.is_worldwide),
         notes: declared.notes(),
         admitted: Count::of(counted.admitted + counted.delayed),
         refused: Count::of(counted.refused),

@@ -77,6 +77,16 @@ pub struct LimitUse {
     pub source: NumbersSource,
     /// The quota, the burst or the slots; `None` if the customer is unlimited.
     pub capacity: Option<u32>,
+    /// True if the regions of a world divide the limit. The count is then that of this region.
+    #[serde(
+        rename = "worldwide",
+        default,
+        skip_serializing_if = "core::ops::Not::not"
+    )]
+    pub is_worldwide: bool,
+    /// This region's part of the capacity, if the customer has one counter in such a limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub part: Option<u32>,
     /// False if the customer is unlimited, or has several counters in this limit.
     pub has_counter: bool,
     /// The count; `None` without a counter, or while that has no owner.

@@ -11,6 +11,7 @@ use crate::{
     identity::{NodeId, Term},
     shared::Shared,
     time::Nanos,
+    world::Portion,
 };
 
 /// The number of partitions.
@@ -166,6 +167,8 @@ pub struct Table {
     pub awaits_disks: bool,
     /// Its origin.
     pub heritage: Heritage,
+    /// The fleet's part of the worldwide limits, to which owners confine their charges; `None` outside a world.
+    pub portion: Option<Shared<Portion>>,
     /// The rows, in the order of their partitions.
     pub rows: Vec<(Partition, Row)>,
 }
@@ -202,6 +205,7 @@ impl Table {
         let changed = self.rows.iter().filter(|(_, row)| row.version > base);
         Self {
             rows: changed.cloned().collect(),
+            portion: self.portion.clone(),
             ..*self
         }
     }

@@ -18,10 +18,14 @@ use weir_model::{
         RowEventKind, StoreId, Table, Version,
     },
     time::nanos_of,
+    world::{Portion, Span, WorldSeed},
 };
 
 use self::v1::row_event::Kind;
-use crate::error::{WireError, at_most, node_id, required};
+use crate::{
+    error::{WireError, at_most, node_id, required},
+    regions::{places_from_wire, places_to_wire},
+};
 
 /// Code generated from `weir/partitions/v1/partitions.proto`.
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic)]
@@ -143,6 +147,7 @@ impl From<&Table> for v1::Table {
                 source_since_s: table.heritage.source.0,
                 source_version: encode_version(table.heritage.source.1),
             }),
+            portion: table.portion.as_deref().map(Into::into),
             rows: rows.collect(),
             gates,
         }
@@ -171,12 +176,14 @@ impl TryFrom<v1::Table> for Table {
             };
             Ok((decode_partition(wire.partition)?, row))
         })?;
+        let portion = wire.portion.as_ref().map(Portion::try_from).transpose()?;
         Ok(Self {
             version: decode_version(wire.version),
             seed: [wire.seed_high, wire.seed_low],
             gates: wire.gate_count,
             has_successor: wire.has_successor,
             awaits_disks: wire.awaits_disks,
+            portion: portion.map(Arc::new),
             heritage: wire
                 .heritage
                 .map_or_else(Heritage::default, |wire| Heritage {
@@ -343,6 +350,47 @@ impl TryFrom<&v1::GateReport> for GateReport {
                 MAX_NAMED_GATES,
                 |&id| Ok(GateId(id)),
             )?,
+        })
+    }
+}
+
+impl From<&Portion> for v1::Portion {
+    fn from(portion: &Portion) -> Self {
+        let spans = portion.spans.iter().map(|span| v1::Span {
+            from_ms: span.from_ms,
+            places: places_to_wire(span.places),
+        });
+        Self {
+            revision: portion.revision,
+            seed_high: portion.seed.0[0],
+            seed_low: portion.seed.0[1],
+            places: places_to_wire(portion.places),
+            spans: spans.collect(),
+        }
+    }
+}
+
+impl TryFrom<&v1::Portion> for Portion {
+    type Error = WireError;
+
+    fn try_from(wire: &v1::Portion) -> Result<Self, WireError> {
+        let spans = list("portion.spans", &wire.spans, Self::MAX_SPANS, |span| {
+            Ok(Span {
+                from_ms: span.from_ms,
+                places: places_from_wire("span.places", &span.places)?,
+            })
+        })?;
+        if !spans.is_sorted_by_key(|span| span.from_ms) {
+            return Err(WireError::Invalid {
+                field: "portion.spans",
+                expected: "ascending times",
+            });
+        }
+        Ok(Self {
+            revision: wire.revision,
+            seed: WorldSeed([wire.seed_high, wire.seed_low]),
+            places: places_from_wire("portion.places", &wire.places)?,
+            spans,
         })
     }
 }

@@ -12,6 +12,7 @@ use weir_model::{
     partition::{
         Gate, GateId, GatePhase, GateReport, Heritage, Partition, Row, StoreId, Table, Version,
     },
+    world::{Places, Portion, WorldSeed},
 };
 use weir_proto::partitions::v1;
 
@@ -20,6 +21,7 @@ prop_compose! {
         (id, term, change, seed) in any::<(u64, u64, u64, [u64; 2])>(),
         (since_s, source_s) in (1_u64.., any::<u64>()),
         rows in 0..4_usize,
+        places in prop::option::of(0..=Places::ALL.bits()),
         unreached in vec(any::<u64>().prop_map(GateId), 0..4),
     ) -> GateReport {
         let gate = Gate {
@@ -38,8 +40,14 @@ prop_compose! {
             is_moving: false,
             gaps: Vec::new(),
         };
+        let portion = places.and_then(Places::from_bits).map(|places| {
+            let mut portion = Portion::new(change / 2, WorldSeed(seed), Places::ALL);
+            portion.lower(places, since_s);
+            Arc::new(portion)
+        });
         let table = Table {
             seed,
+            portion,
             heritage: Heritage { since_s, source: (source_s, version) },
             rows: Partition::all().take(rows).map(|one| (one, row.clone())).collect(),
             ..Table::default()

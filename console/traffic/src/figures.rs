@@ -121,6 +121,9 @@ pub struct Limit {
     pub allows: String,
     /// True for a `rate`, whose keys regain their burst by themselves. Older gates leave it out.
     pub is_rate: bool,
+    /// This region's portion in per cent, if the regions of a world divide the limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub portion: Option<u32>,
     /// Its keys that change how it refuses, in words: `blocks for 15min`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,

@@ -1,4 +1,5 @@
-//! Rule 18: a leader without a partition table continues the one in the gates' files.
+//! Rule 18: a leader without a partition table continues the one in the gates' files. Rule 25: the table
+//! carries the portion.
 
 use std::{
     net::{Ipv4Addr, SocketAddr},
@@ -17,6 +18,7 @@ use weir_model::{
         Gate, GateId, GateLease, GatePhase, GateReport, HostGates, Partition, Row, StoreId, Table,
         Version,
     },
+    world::Portion,
 };
 
 const TIMING: Timing = Timing::DEFAULT;
@@ -115,7 +117,9 @@ impl Fleet {
             self.leader.propose(TIMING, self.now);
             self.leader.commit(|_, lease| {
                 let mut reports = self.reports.iter_mut();
-                let report = reports.find(|one| one.gate.id == lease.gate).unwrap();
+                let Some(report) = reports.find(|one| one.gate.id == lease.gate) else {
+                    return;
+                };
                 report.answered = Some(lease.anchor);
                 report.table = lease.version;
                 report.last_table = None;
@@ -208,6 +212,52 @@ fn a_missing_file_is_needed_only_while_a_strict_limit_counts_its_requests() {
         assert_eq!(
             Vec::from_iter(blocking),
             Vec::from_iter(is_missing_needed.then_some(missing))
+        );
+    }
+}
+
+#[test]
+fn a_portion_holds_once_no_lease_lacks_it_and_outlasts_a_leader_with_an_older_one() {
+    let portion = |revision| Portion {
+        revision,
+        ..Portion::default()
+    };
+    let revision = |fleet: &Fleet| Some(fleet.leader.proposed()?.portion.as_ref()?.revision);
+    let mut fleet = Fleet::new();
+    assert!(fleet.leader.enforces(1, fleet.now), "there are no gates");
+    fleet.start(1, None);
+    fleet.start(2, None);
+    fleet.run(3);
+    fleet.leader.set_portion(1, Some(&portion(1)));
+    assert!(!fleet.leader.enforces(1, fleet.now));
+    fleet.run(1);
+    assert!(fleet.leader.enforces(1, fleet.now));
+
+    fleet.reports.pop();
+    fleet.leader.set_portion(2, Some(&portion(2)));
+    fleet.run(1);
+    assert!(
+        !fleet.leader.enforces(2, fleet.now),
+        "the silent gate has a lease"
+    );
+    fleet.run(2);
+    assert!(fleet.leader.enforces(2, fleet.now));
+
+    let table = fleet.leader.proposed().unwrap().clone();
+    fleet.leader = Partitions::new(Term(2), Rules::ALL);
+    fleet.leader.adopt(&table);
+    fleet.leader.begin(TIMING.lease, fleet.now);
+    for (known, copy, expected) in [
+        (0, None, Some(2)),
+        (1, Some(portion(1)), Some(2)),
+        (3, None, None),
+    ] {
+        fleet.leader.set_portion(known, copy.as_ref());
+        fleet.run(1);
+        assert_eq!(revision(&fleet), expected);
+        assert!(
+            !fleet.leader.enforces(2, fleet.now),
+            "earlier leases may last"
         );
     }
 }

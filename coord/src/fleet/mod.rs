@@ -31,7 +31,7 @@ use weir_model::{
 use crate::{
     broken,
     grpc::{Inquiry, LeaderLink, Security, Streams},
-    zookeeper::{Event, Notes, Refusal, TakeOverFailure, ZooKeeperHandle},
+    zookeeper::{Event, Notes, Refusal, StoredWorld, TakeOverFailure, ZooKeeperHandle},
 };
 use trace::TakeOverTrace;
 
@@ -198,6 +198,13 @@ impl Fleet {
     #[must_use]
     pub fn strict_since(&self) -> watch::Sender<StrictSince> {
         self.strict_since.clone()
+    }
+
+    /// Sets the portion that a leader on this node passes to the gates. Repeat it before each tick.
+    pub fn set_gates_portion(&mut self, world: &StoredWorld) {
+        let portion = world.portion();
+        let revision = portion.map_or(world.revision, |portion| portion.revision);
+        self.member.set_portion(revision, portion);
     }
 
     /// Begins an orderly stop.

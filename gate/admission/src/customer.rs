@@ -120,6 +120,7 @@ impl Rules {
         let reset = read
             .zip(charge)
             .map(|(read, charge)| read.until_full(charge.limit).unwrap_or(read.reset));
+        let is_worldwide = rule.region(counting).is_some();
         LimitUse {
             name: limit.name.clone(),
             numbers: Numbers::of(limit, allowance).to_string(),
@@ -133,6 +134,10 @@ impl Rules {
             },
             has_counter: charge.is_some(),
             capacity: allowance.map(Allowance::capacity),
+            is_worldwide,
+            part: charge
+                .filter(|_| is_worldwide)
+                .map(|charge| charge.limit.size()),
             used: read.map(|outcome| outcome.before),
             reset_ms: limit.allowance.period().and(reset).map(millis),
         }

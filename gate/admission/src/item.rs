@@ -28,6 +28,8 @@ const MAX_SHOWN_KEY_CHARS: usize = 160;
 pub(crate) struct Item {
     pub(crate) rule: Arc<Rule>,
     pub(crate) allowance: Allowance,
+    /// The tokens of the allowance that this region has: all, unless the limit is worldwide.
+    pub(crate) part: u32,
     /// Present until the cost of the answer is settled.
     pub(crate) meter: Option<Box<Meter>>,
     /// The settled cost of the answer.
@@ -74,13 +76,19 @@ impl Item {
         let charge = meter
             .as_mut()
             .map_or(charge, |meter| meter.with_prompt(charge));
-        Ok(Some((Self::of(rule, allowance, meter), charge)))
+        Ok(Some((Self::of(rule, allowance, &charge, meter), charge)))
     }
 
-    pub(crate) fn of(rule: &Arc<Rule>, allowance: Allowance, meter: Option<Meter>) -> Self {
+    pub(crate) fn of(
+        rule: &Arc<Rule>,
+        allowance: Allowance,
+        charge: &Charge,
+        meter: Option<Meter>,
+    ) -> Self {
         Self {
             rule: rule.clone(),
             allowance,
+            part: charge.limit.size(),
             meter: meter.map(Box::new),
             cost: None,
             is_shared: false,
@@ -134,7 +142,8 @@ impl Item {
         rule.limit.block_for?;
         if self.is_shared {
             let key = requester.key(&rule.limit);
-            charge.key = rule.counter_key(requester.counting(), &key);
+            let counting = requester.counting();
+            charge.key = rule.counter_key(counting, rule.region(counting).as_deref(), &key);
         }
         Block::of(&rule.limit, charge)
     }
@@ -184,9 +193,7 @@ impl Item {
             } else {
                 outcome.before
             };
-            counters
-                .keys
-                .admit(id, used, self.allowance.capacity(), name);
+            counters.keys.admit(id, used, self.part, name);
         }
     }
 

@@ -3,8 +3,8 @@
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use http::{StatusCode, header::RETRY_AFTER};
-use weir_counting::{Charge, Counting, Key, Limit, Outcome, Verdict};
-use weir_gate_core::Boundaries;
+use weir_counting::{Charge, Counting, Key, Limit, Outcome, Region, Verdict};
+use weir_gate_core::{Boundaries, Sharing};
 use weir_gate_experiments::{Condition, Scope};
 use weir_language::calendar::Calendar;
 use weir_model::requests::{Allowance, Per, PrefixLengths, RequestLimit, Terms, Window};
@@ -24,6 +24,8 @@ use crate::{
 /// The first value in the keys of these limits. No domain of the rate limit service is empty, so the
 /// two share no counter.
 pub const KEY_SPACE: &str = "";
+/// The end of a worldwide limit's name in its keys, so that a changed `scope` has new counters outside a world too.
+const WORLDWIDE_SUFFIX: &str = " worldwide";
 
 /// A limit with its figures.
 pub(crate) struct Rule {
@@ -63,6 +65,8 @@ impl Rule {
         let name = limit.name.as_str().into();
         let counters = admission.counters(&name);
         counters.set_has_minimum(limit.minimum.is_some());
+        let mut key_name = scope.counters.as_ref().unwrap_or(&limit.name).clone();
+        key_name.extend(limit.is_worldwide.then_some(WORLDWIDE_SUFFIX));
         Self {
             counters,
             holders_name: format!("{name}.minimum"),
@@ -73,7 +77,7 @@ impl Rule {
             limit: limit.clone(),
             condition: scope.condition,
             has_companions: limit.minimum.is_some() || limit.block_for.is_some(),
-            key_name: scope.counters.as_ref().unwrap_or(&limit.name).clone(),
+            key_name,
             sharing_limits,
         }
     }
@@ -128,12 +132,14 @@ impl Rule {
     pub(crate) fn standing(
         &self,
         allowance: Allowance,
+        part: u32,
         outcome: &Outcome,
         is_counted: bool,
     ) -> Standing<'_> {
         Standing {
             limit: &self.name,
             allowance,
+            part,
             is_in_tokens: self.limit.cost.is_some(),
             is_advertised: self.limit.is_advertised,
             refuses: outcome.verdict != Verdict::Within,
@@ -212,10 +218,24 @@ impl Rule {
         }
     }
 
-    /// Returns the identity of a key's own counter.
+    /// Returns this gate's region, if the regions of a world divide the limit.
+    pub(crate) fn region(&self, counting: &Counting) -> Option<Arc<Region>> {
+        self.limit.is_worldwide.then(|| counting.region())?
+    }
+
+    /// Returns the identity of a key's own counter. `region` is that of [`Self::region`].
     #[inline]
-    pub(crate) fn counter_key(&self, counting: &Counting, key: &str) -> Key {
-        counting.key(&self.name, [KEY_SPACE, &self.key_name, key])
+    pub(crate) fn counter_key(
+        &self,
+        counting: &Counting,
+        region: Option<&Region>,
+        key: &str,
+    ) -> Key {
+        let values = [KEY_SPACE, &self.key_name, key];
+        match region {
+            Some(region) => region.key(&self.name, values),
+            None => counting.key(&self.name, values),
+        }
     }
 
     /// Returns a charge that may be held for `wait`, but not beyond `time_left`.
@@ -228,21 +248,38 @@ impl Rule {
         hits: u32,
         time_left: Duration,
     ) -> Charge {
-        let key = self.counter_key(counting, key);
-        let wait = self.limit.wait.unwrap_or_default();
         let mut numbers = numbers(allowance);
         if let Limit::Quota { boundaries, .. } = &mut numbers
             && (self.calendar.has_zone() || !terms.overrides.is_empty())
         {
             *boundaries = self.boundaries(counting, allowance, terms);
         }
+        if self.limit.is_worldwide {
+            return self.worldwide_charge(counting, key, numbers, hits);
+        }
+        let key = self.counter_key(counting, None, key);
+        let wait = self.limit.wait.unwrap_or_default();
         Charge {
             is_strict: self.limit.is_strict,
             overdraft: tokens_within(allowance, wait.min(time_left)),
-            max_overdraft: tokens_within(allowance, wait),
-            headroom: self.limit.headroom(allowance),
+            sharing: Sharing::in_fleet(
+                tokens_within(allowance, wait),
+                self.limit.headroom(allowance),
+            ),
             ..Charge::new(key, numbers, hits.into())
         }
+    }
+
+    /// Returns a charge for this region's part of the `whole` numbers.
+    #[cold]
+    fn worldwide_charge(&self, counting: &Counting, key: &str, whole: Limit, hits: u32) -> Charge {
+        let region = counting.region();
+        let key = self.counter_key(counting, region.as_deref(), key);
+        let charge = Charge {
+            is_strict: self.limit.is_strict,
+            ..Charge::new(key, whole, hits.into())
+        };
+        charge.dealt(region.as_deref().map(Region::portion), counting.unix_time())
     }
 
     /// Returns the present windows of a quota, if a time zone or the customer's own month applies.

@@ -3,7 +3,7 @@
 use std::{net::IpAddr, time::Duration};
 
 use serde::Serialize;
-use weir_counting::{Charge, Limit, Outcome, Verdict};
+use weir_counting::{Charge, Counting, Limit, Outcome, Verdict};
 use weir_gate_experiments::{Enrolment, Moment};
 use weir_model::requests::{Allowance, Per};
 
@@ -87,6 +87,9 @@ pub struct LimitPreview {
     /// True for `advertise = false`.
     #[serde(rename = "hidden", skip_serializing_if = "std::ops::Not::not")]
     pub is_hidden: bool,
+    /// True if the regions of a world divide the limit.
+    #[serde(rename = "worldwide", skip_serializing_if = "std::ops::Not::not")]
+    pub is_worldwide: bool,
 }
 
 /// The state of a client's minimum.
@@ -113,6 +116,9 @@ pub struct CounterPreview {
     #[serde(rename = "shared", skip_serializing_if = "std::ops::Not::not")]
     pub is_shared: bool,
     pub capacity: u64,
+    /// This region's part of a worldwide capacity. The remainder is that of the part.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub part: Option<u64>,
     pub remaining: u64,
     /// The time until the counter is restored.
     pub reset_ms: u128,
@@ -228,7 +234,7 @@ impl LimitPreview {
                 .collect(),
             left_out_by: limit.exemption(subject),
             is_override: subject.terms.of_limit(limit).is_some(),
-            ..Self::unread(rule, allowance, route_rule.hits)
+            ..Self::unread(rule, subject.counting, allowance, route_rule.hits)
         };
         // An anonymous client has a plan, and counts by its address.
         let is_unknown = subject.identity.is_none()
@@ -247,7 +253,7 @@ impl LimitPreview {
                 let time_left = route.time_allowed(subject.head.headers);
                 let charge = rule.charge(
                     subject.counting,
-                    &limit.key(subject),
+                    &subject.key(limit),
                     allowance,
                     subject.terms,
                     preview.cost,
@@ -268,7 +274,12 @@ impl LimitPreview {
     }
 
     /// Returns the preview of a limit whose counter is not read.
-    pub(crate) fn unread(rule: &Rule, allowance: Option<Allowance>, cost: u32) -> Self {
+    pub(crate) fn unread(
+        rule: &Rule,
+        counting: &Counting,
+        allowance: Option<Allowance>,
+        cost: u32,
+    ) -> Self {
         let limit = &rule.limit;
         Self {
             name: rule.name.to_string(),
@@ -286,6 +297,7 @@ impl LimitPreview {
             block_for_ms: limit.block_for.map(|time| time.as_millis()),
             blocked_ms: None,
             is_hidden: !limit.is_advertised,
+            is_worldwide: rule.region(counting).is_some(),
         }
     }
 
@@ -327,6 +339,8 @@ impl LimitPreview {
         let capacity = charge.limit.capacity();
         self.counter = Some(CounterPreview {
             is_shared: network.is_some(),
+            capacity: allowance.capacity().into(),
+            part: self.is_worldwide.then_some(capacity),
             ..CounterPreview::new(key, charge, present)
         });
         let mut outcome = match rule.limit.minimum {
@@ -363,7 +377,7 @@ impl LimitPreview {
     ) -> Option<(Charge, Outcome)> {
         let preview = self.minimum.insert(MinimumPreview {
             is_within: false,
-            headroom: charge.headroom,
+            headroom: charge.headroom(),
             allowance: None,
             counter: None,
         });
@@ -389,6 +403,7 @@ impl CounterPreview {
             key,
             is_shared: false,
             capacity,
+            part: None,
             remaining: capacity.saturating_sub(present.before),
             reset_ms: present.reset.as_millis(),
         }

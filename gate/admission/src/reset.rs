@@ -1,6 +1,6 @@
 //! The reset of one key, and the keys that operators type for it.
 
-use std::{collections::BTreeSet, iter::once, net::IpAddr, time::Duration};
+use std::{collections::BTreeSet, iter::once, net::IpAddr, num::NonZeroU32, time::Duration};
 
 use percent_encoding::percent_decode_str;
 use weir_counting::{Charge, Clearing, Counting};
@@ -22,6 +22,8 @@ pub enum ResetError {
     /// The message does not repeat the key, which may contain a credential.
     #[error("that is no key of limit {name:?}; expected {form}, as `weir explain` shows it")]
     Key { name: String, form: String },
+    #[error("it has no worldwide limit {0:?} with `reset = true`")]
+    NotResettable(String),
     #[error("the owner of the counter did not confirm the reset; try again")]
     Unconfirmed,
 }
@@ -34,11 +36,24 @@ pub struct ResetKey {
     pub parts: Vec<(String, String)>,
     /// False if the key had neither a count nor a block.
     pub was_used: bool,
+    /// True if other regions have further parts of the limit, which this reset has left as they are.
+    pub is_worldwide: bool,
 }
 
 impl Rule {
     /// Returns the charges that empty a key's counters of all periods, followed by those that end its block.
     pub(crate) fn resets(&self, counting: &Counting, key: &str) -> Vec<Charge> {
+        let reset = |allowance| {
+            self.charge(
+                counting,
+                key,
+                allowance,
+                Terms::default(),
+                0,
+                Duration::ZERO,
+            )
+            .cleared(Some(Clearing::Reset))
+        };
         let mut periods = Vec::new();
         let mut charges = Vec::new();
         for allowance in self.limit.allowances() {
@@ -47,15 +62,18 @@ impl Rule {
                 .filter(|period| !periods.contains(period))
             {
                 periods.push(period);
-                let charge = self.charge(
-                    counting,
-                    key,
-                    allowance,
-                    Terms::default(),
-                    0,
-                    Duration::ZERO,
-                );
-                charges.push(charge.cleared(Some(Clearing::Reset)));
+                match allowance {
+                    // The parts of very high rates have another period, and so another counter, than those of low ones.
+                    Allowance::Rate { seconds, burst, .. } if self.region(counting).is_some() => {
+                        let rate = |tokens| Allowance::Rate {
+                            seconds,
+                            tokens,
+                            burst,
+                        };
+                        charges.extend([NonZeroU32::MIN, NonZeroU32::MAX].map(rate).map(reset));
+                    }
+                    _ => charges.push(reset(allowance)),
+                }
             }
         }
         let blocks = Vec::from_iter(
@@ -121,6 +139,7 @@ impl Rules {
             key,
             parts: named_parts(&rule.limit.per, values),
             was_used: used > 0,
+            is_worldwide: rule.region(counting).is_some(),
         })
     }
 
@@ -153,6 +172,15 @@ impl Rules {
             !name.is_empty() && self.entries.iter().any(|entry| entry.name == auth)
         };
         let network = parse_network(trimmed, rule);
+        let counting = self.admission.counting();
+        let hash = |value: &str| {
+            hashed(
+                counting,
+                rule.region(counting).as_deref(),
+                part,
+                value.as_bytes(),
+            )
+        };
         match part {
             Per::Route => {
                 let mut routes = self.routes.iter().flat_map(|route| &route.declared);
@@ -183,15 +211,9 @@ impl Rules {
             _ if trimmed.starts_with(part.label()) => Some(trimmed.to_owned()),
             Per::Host => part.encode(weir_routing::host_name(trimmed).as_bytes()),
             Per::Path(_) => part.encode(&weir_routing::variable(&format!("/{trimmed}"), 0)?),
-            Per::Query(_) => hashed(
-                self.admission.counting(),
-                part,
-                trimmed.replace('+', " ").as_bytes(),
-            ),
-            Per::Body(_) => hashed(self.admission.counting(), part, text.as_bytes()),
-            Per::Header(_) | Per::Cookie(_) => {
-                hashed(self.admission.counting(), part, trimmed.as_bytes())
-            }
+            Per::Query(_) => hash(&trimmed.replace('+', " ")),
+            Per::Body(_) => hash(text),
+            Per::Header(_) | Per::Cookie(_) => hash(trimmed),
         }
     }
 }

@@ -8,6 +8,7 @@ use std::{
 };
 
 use http::{HeaderMap, HeaderValue, header::ACCEPT_ENCODING, request::Parts};
+use weir_counting::{Counting, Region};
 use weir_gate_experiments::{Condition, Enrolment, Entrance, Moment, Overlay};
 use weir_model::requests::{Per, RequestFacts as _, Route, Setting, Terms};
 
@@ -167,8 +168,9 @@ impl Rules {
         route: Option<usize>,
         head: Head<'_>,
     ) -> BTreeMap<String, Option<String>> {
-        let parts = self
-            .route(route)
+        let route = self.route(route);
+        let counting = self.admission.counting();
+        let parts = route
             .customer_limits
             .iter()
             .flat_map(|limit| limit.rule.limit.all_parts());
@@ -176,7 +178,7 @@ impl Rules {
         for part in parts.filter(|part| part.is_hashed() && !matches!(part, Per::Body(_))) {
             values.insert(
                 part.to_string(),
-                head.hashed_value(self.admission.counting(), part),
+                head.hashed_value(counting, route.region_for(part, counting).as_deref(), part),
             );
         }
         values
@@ -203,6 +205,7 @@ impl Rules {
     ) -> Subject<'a> {
         Subject {
             counting: self.admission.counting(),
+            region: None,
             head,
             route: route.declared.as_deref(),
             address,
@@ -489,15 +492,25 @@ impl RouteRules {
             Err(cause) => return Err(cause.refusal()),
         };
         let fields = self.parse_body(&body, subject.head.headers);
-        let with_body = Subject {
-            body: Some(&fields),
-            ..*subject
-        };
         let parts = needing.flat_map(|rule| rule.limit.all_parts());
         for part in parts.filter(|part| matches!(part, Per::Body(_))) {
+            let region = self.region_for(part, subject.counting);
+            let with_body = Subject {
+                body: Some(&fields),
+                region: region.as_deref(),
+                ..*subject
+            };
             source.note_value(part.to_string(), with_body.hashed_value(part));
         }
         Ok(Some(Box::new(fields)))
+    }
+
+    /// Returns the gate's region if a worldwide limit counts by a part. The log then shows the hash in that limit's keys.
+    fn region_for(&self, part: &Per, counting: &Counting) -> Option<Arc<Region>> {
+        let mut rules = self.customer_limits.iter().map(|limit| &limit.rule);
+        rules
+            .find(|rule| rule.limit.is_worldwide && rule.limit.per.contains(part))?
+            .region(counting)
     }
 
     pub(crate) fn parse_body(&self, body: &[u8], headers: &HeaderMap) -> BodyFields {

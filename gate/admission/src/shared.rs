@@ -130,7 +130,8 @@ impl Admission {
         &self.0.bans
     }
 
-    pub(crate) fn counting(&self) -> &Counting {
+    /// Returns the counters.
+    pub fn counting(&self) -> &Counting {
         &self.0.counting
     }
 

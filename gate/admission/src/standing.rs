@@ -19,6 +19,8 @@ pub(crate) struct Standing<'a> {
     /// The limit's name, which needs no escaping.
     pub(crate) limit: &'a str,
     pub(crate) allowance: Allowance,
+    /// The tokens of the allowance that this region has: all, unless the limit is worldwide.
+    pub(crate) part: u32,
     /// True if the limit counts the tokens of responses instead of requests.
     pub(crate) is_in_tokens: bool,
     pub(crate) refuses: bool,
@@ -34,7 +36,7 @@ impl Standing<'_> {
     }
 
     pub(crate) fn remaining(&self) -> u64 {
-        u64::from(self.allowance.capacity()).saturating_sub(self.count)
+        u64::from(self.part).saturating_sub(self.count)
     }
 }
 

@@ -243,8 +243,12 @@ impl Step {
     pub(crate) fn standings(&self) -> impl Iterator<Item = Standing<'_>> {
         let is_admitted = self.counted.is_admitted();
         self.enforced().map(move |(item, outcome)| {
-            item.rule
-                .standing(item.allowance, outcome, is_admitted && !item.is_refunded)
+            item.rule.standing(
+                item.allowance,
+                item.part,
+                outcome,
+                is_admitted && !item.is_refunded,
+            )
         })
     }
 

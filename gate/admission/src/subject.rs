@@ -4,7 +4,7 @@ use std::{borrow::Cow, net::IpAddr};
 
 use http::{HeaderMap, Uri, request::Parts};
 use percent_encoding::percent_decode;
-use weir_counting::Counting;
+use weir_counting::{Counting, Region};
 use weir_fields::{
     cookies_read_as, is_alike, overriding_methods, parameters_read_as, text::Append as _,
 };
@@ -54,8 +54,13 @@ impl<'a> Head<'a> {
     }
 
     /// Returns the hash of a header, a cookie or a parameter, as keys and logs show it.
-    pub(crate) fn hashed_value(self, counting: &Counting, part: &Per) -> Option<String> {
-        hashed(counting, part, &self.value(part).ok()??)
+    pub(crate) fn hashed_value(
+        self,
+        counting: &Counting,
+        region: Option<&Region>,
+        part: &Per,
+    ) -> Option<String> {
+        hashed(counting, region, part, &self.value(part).ok()??)
     }
 
     /// Returns the value in the form that a service reads, so that another encoding gets no other counter.
@@ -90,16 +95,28 @@ fn sole<T: PartialEq>(mut values: impl Iterator<Item = T>) -> Result<Option<T>, 
     }
 }
 
-/// Returns the text that stands for a value in keys; `None` if the value is empty or too long.
-pub(crate) fn hashed(counting: &Counting, part: &Per, value: &[u8]) -> Option<String> {
+/// Returns the text that stands for a value in keys; `None` if the value is empty or too long. With a `region`
+/// it is the same in the whole world.
+pub(crate) fn hashed(
+    counting: &Counting,
+    region: Option<&Region>,
+    part: &Per,
+    value: &[u8],
+) -> Option<String> {
+    let fingerprint = || match region {
+        Some(region) => region.fingerprint(value),
+        None => counting.fingerprint(value),
+    };
     (1..=MAX_VALUE_BYTES)
         .contains(&value.len())
-        .then(|| format!("{}{:016x}", part.label(), counting.fingerprint(value)))
+        .then(|| format!("{}{:016x}", part.label(), fingerprint()))
 }
 
 /// A request, with all that is known about its client so far.
 pub(crate) struct Subject<'a> {
     pub(crate) counting: &'a Counting,
+    /// The gate's region, while the key of a worldwide limit is made.
+    pub(crate) region: Option<&'a Region>,
     pub(crate) head: Head<'a>,
     pub(crate) route: Option<&'a Route>,
     pub(crate) address: IpAddr,
@@ -108,6 +125,16 @@ pub(crate) struct Subject<'a> {
     pub(crate) terms: Terms<'a>,
     /// The fields of its body, once a limit has needed them.
     pub(crate) body: Option<&'a BodyFields>,
+}
+
+impl Subject<'_> {
+    #[cold]
+    fn worldwide_key(&self, limit: &RequestLimit) -> String {
+        limit.key(&Subject {
+            region: self.counting.region().as_deref(),
+            ..*self
+        })
+    }
 }
 
 impl Requester for Subject<'_> {
@@ -120,7 +147,10 @@ impl Requester for Subject<'_> {
             (&limit.per[..], self.address, limit.prefix.v4),
             ([Per::Address], IpAddr::V4(_), 32)
         ) {
-            return limit.key(self);
+            return match limit.is_worldwide {
+                true => self.worldwide_key(limit),
+                false => limit.key(self),
+            };
         }
         // This is the most common key, and that of floods.
         let mut key = String::with_capacity("255.255.255.255".len());
@@ -192,8 +222,13 @@ impl RequestFacts for Subject<'_> {
 
     fn hashed_value(&self, part: &Per) -> Option<String> {
         match part {
-            Per::Body(name) => hashed(self.counting, part, self.body_field(name)?.as_bytes()),
-            _ => self.head.hashed_value(self.counting, part),
+            Per::Body(name) => hashed(
+                self.counting,
+                self.region,
+                part,
+                self.body_field(name)?.as_bytes(),
+            ),
+            _ => self.head.hashed_value(self.counting, self.region, part),
         }
     }
 

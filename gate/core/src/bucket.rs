@@ -186,7 +186,16 @@ impl Bucket {
 
 /// Returns the time between two tokens, rounded up: by at most 0.1 % up to a million tokens/s.
 pub(crate) fn interval_ns(seconds: NonZeroU64, tokens: NonZeroU32) -> u64 {
-    nanos(Duration::from_secs(seconds.get())).div_ceil(tokens.get().into())
+    match seconds.get().checked_mul(1_000_000_000) {
+        Some(period_ns) => period_ns.div_ceil(tokens.get().into()),
+        None => interval_of_long_period_ns(seconds, tokens),
+    }
+}
+
+/// Does so for a period above 584 years, in which the part of a slow rate may be stated.
+#[cold]
+fn interval_of_long_period_ns(seconds: NonZeroU64, tokens: NonZeroU32) -> u64 {
+    nanos(Duration::from_secs(seconds.get()) / tokens.get()).saturating_add(1)
 }
 
 fn with_cost(debt_ns: u64, hits: i64, interval_ns: u64) -> u64 {

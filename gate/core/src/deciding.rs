@@ -84,7 +84,7 @@ pub(crate) fn refund(table: &mut Table, charge: Charge, block: Block, epoch: u64
         (Limit::Bucket { seconds, .. }, Some(Counter::Bucket(bucket))) if charge.is_strict => {
             let mut refilled_ns = present.position.saturating_sub(block.receipt.position);
             // Requests that wait have their times already. A new one must not get the time of one of them.
-            if charge.max_overdraft > 0 {
+            if charge.max_overdraft() > 0 {
                 let queue_ns = bucket.overdrawn_ns(seconds, nanos(now.monotonic));
                 refilled_ns = refilled_ns.saturating_add(queue_ns);
             }

@@ -57,6 +57,11 @@ impl Key {
         self.0[1] == other.0[1]
     }
 
+    /// Returns the bits of the hash that depend neither on the scope nor on the group.
+    pub(crate) const fn unscoped_hash(self) -> u64 {
+        self.0[1] / GROUPS as u64
+    }
+
     pub(crate) const fn group(self) -> usize {
         (self.0[1] % GROUPS as u64) as usize
     }

@@ -16,6 +16,7 @@ mod bucket;
 mod counter;
 mod counts;
 pub mod crowding;
+mod dealing;
 mod deciding;
 pub mod descriptors;
 mod engine;
@@ -46,7 +47,7 @@ pub use counter::Counter;
 pub use engine::{Decision, Detached, Engine, Scope, Statistics};
 pub use key::Key;
 pub use key_map::KeyMap;
-pub use limit::{Charge, Clearing, Limit, Outcome, Receipt, Verdict};
+pub use limit::{Charge, Clearing, Limit, Outcome, Receipt, Sharing, Verdict};
 pub use links::{Output, Ticket};
 pub use message::{
     Answer, Ask, Backup, Block, MAX_COUNTERS_PER_MESSAGE, Message, Record, RecordKind, Recovered,

@@ -60,10 +60,17 @@ impl Limit {
     /// Returns the highest count that is within the limit.
     #[must_use]
     pub fn capacity(self) -> u64 {
+        self.size().into()
+    }
+
+    /// Returns the quota, the burst or the slots.
+    #[must_use]
+    #[inline]
+    pub const fn size(self) -> u32 {
         match self {
-            Self::Window { quota, .. } | Self::Quota { quota, .. } => quota.into(),
-            Self::Bucket { burst, .. } => burst.into(),
-            Self::Slots { slots } => slots.into(),
+            Self::Window { quota, .. } | Self::Quota { quota, .. } => quota,
+            Self::Bucket { burst, .. } => burst,
+            Self::Slots { slots } => slots,
         }
     }
 
@@ -102,17 +109,6 @@ impl Limit {
 
     pub(crate) const fn is_window(self) -> bool {
         self.window().is_some()
-    }
-
-    /// Returns true if its window or period is longer than a minute. A key may then have been used up at other
-    /// servers long ago.
-    pub(crate) const fn is_lasting(self) -> bool {
-        match self {
-            Self::Window { seconds, .. }
-            | Self::Quota { seconds, .. }
-            | Self::Bucket { seconds, .. } => seconds.get() > 60,
-            Self::Slots { .. } => false,
-        }
     }
 
     pub(crate) const fn is_slots(self) -> bool {
@@ -178,14 +174,51 @@ pub struct Charge {
     pub is_shadow: bool,
     /// The tokens beyond a bucket's burst for which the request can wait.
     pub overdraft: u32,
-    /// The largest `overdraft` that any request of this limit can have.
-    pub max_overdraft: u32,
-    /// The last tokens of a bucket, which only charges within a minimum may take.
-    pub headroom: u32,
+    /// The other claims on the limit's tokens.
+    pub sharing: Sharing,
     /// True if the bucket of the request's holder has admitted it.
     pub is_within_minimum: bool,
     /// The further effect of a charge that empties its counter.
     pub clearing: Option<Clearing>,
+}
+
+const _: () = assert!(size_of::<Charge>() <= 64, "a charge fits a cache line");
+
+/// The other claims on a limit's tokens. A limit has at most one kind of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sharing {
+    /// There are none.
+    None,
+    /// Requests wait for the tokens of the future.
+    Wait {
+        /// The largest `overdraft` that any request of this limit can have.
+        max_overdraft: u32,
+    },
+    /// Some clients have minimums.
+    Minimum {
+        /// The last tokens of a bucket, which only charges within a minimum may take.
+        headroom: u32,
+    },
+    /// The regions of a world divide the tokens. See [`Charge::dealt`].
+    World {
+        /// The quota or burst of all regions together.
+        whole: u32,
+        /// A hash of the world's seed, with which the key was made; 0 outside a world.
+        seed_check: u16,
+    },
+}
+
+impl Sharing {
+    /// Returns the claims on a limit of one fleet. At most one of the numbers is above 0.
+    #[must_use]
+    #[inline]
+    pub const fn in_fleet(max_overdraft: u32, headroom: u32) -> Self {
+        match (max_overdraft, headroom) {
+            (0, 0) => Self::None,
+            (0, _) => Self::Minimum { headroom },
+            _ => Self::Wait { max_overdraft },
+        }
+    }
 }
 
 /// The further effect of a charge that empties its counter.
@@ -208,8 +241,7 @@ impl Charge {
             is_strict: false,
             is_shadow: false,
             overdraft: 0,
-            max_overdraft: 0,
-            headroom: 0,
+            sharing: Sharing::None,
             is_within_minimum: false,
             clearing: None,
         }
@@ -237,10 +269,56 @@ impl Charge {
 
     /// Returns the same charge as if its limit had no minimums.
     #[must_use]
-    pub const fn without_headroom(self) -> Self {
-        Self {
-            headroom: 0,
-            ..self
+    pub const fn without_headroom(mut self) -> Self {
+        if let Sharing::Minimum { .. } = self.sharing {
+            self.sharing = Sharing::None;
+        }
+        self
+    }
+
+    /// Returns the number of [`Sharing::Minimum`], or 0.
+    #[must_use]
+    #[inline]
+    pub const fn headroom(self) -> u32 {
+        match self.sharing {
+            Sharing::Minimum { headroom } => headroom,
+            _ => 0,
+        }
+    }
+
+    /// Returns the number of [`Sharing::Wait`], or 0.
+    #[must_use]
+    #[inline]
+    pub const fn max_overdraft(self) -> u32 {
+        match self.sharing {
+            Sharing::Wait { max_overdraft } => max_overdraft,
+            _ => 0,
+        }
+    }
+
+    /// Returns true if its window or period is longer than a minute. A key may then have been used up at other
+    /// servers long ago.
+    pub(crate) fn is_lasting(self) -> bool {
+        match self.limit {
+            // The part of a rate is stated for many periods, so the time of a refill stands for one.
+            Limit::Bucket {
+                seconds,
+                tokens,
+                burst,
+            } if matches!(
+                self.sharing,
+                Sharing::World {
+                    seed_check: 1..,
+                    ..
+                }
+            ) =>
+            {
+                seconds.get().saturating_mul(burst.into()) / u64::from(tokens.get()) > 60
+            }
+            Limit::Window { seconds, .. }
+            | Limit::Quota { seconds, .. }
+            | Limit::Bucket { seconds, .. } => seconds.get() > 60,
+            Limit::Slots { .. } => false,
         }
     }
 
@@ -249,7 +327,7 @@ impl Charge {
         if self.is_within_minimum {
             0
         } else {
-            self.headroom
+            self.headroom()
         }
     }
 
@@ -415,7 +493,7 @@ impl Outcome {
     pub fn for_client(self, charge: Charge, own: Option<(Charge, Self)>) -> Self {
         let capacity = charge.limit.capacity();
         let headroom = if self.has_owner() {
-            charge.headroom.into()
+            charge.headroom().into()
         } else {
             0
         };

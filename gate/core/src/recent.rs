@@ -144,10 +144,10 @@ impl Recent {
         );
         let hits = charge.hits.unsigned_abs();
         // An answer in advance assumes an unused counter.
-        let is_short = !charge.limit.is_lasting();
+        let is_short = !charge.is_lasting();
         let is_advanced = is_short
             && entry.is_kept
-            && charge.headroom == 0
+            && charge.headroom() == 0
             && charge.hits > 0
             && charge.limit.tolerates(hits, servers);
         if is_new {

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use arc_swap::ArcSwapOption;
 use tokio::{
     runtime::Handle,
     time::{Instant, timeout_at},
@@ -21,6 +22,7 @@ use crate::{
     membership::{Membership, unreached_owners},
     metrics::{self, Metric},
     peers::hub::{Hub, Waiting},
+    region::Region,
     settings::{Settings, StartError},
 };
 
@@ -50,6 +52,7 @@ pub struct Counting(Arc<Shared>);
 
 struct Shared {
     membership: Membership,
+    region: ArcSwapOption<Region>,
     timeout: Duration,
     /// The runtime of the background tasks, which outlives those of clients.
     runtime: Handle,
@@ -68,6 +71,7 @@ impl Counting {
     pub async fn start(settings: Settings) -> Result<Self, StartError> {
         Ok(Self(Arc::new(Shared {
             membership: Membership::start(&settings).await?,
+            region: ArcSwapOption::empty(),
             timeout: settings.timeout,
             runtime: Handle::current(),
             has_published_levels: AtomicBool::new(false),
@@ -83,6 +87,16 @@ impl Counting {
     /// Returns a hash that may be shown in place of a value. It is the same on all servers.
     pub fn fingerprint(&self, value: &[u8]) -> u64 {
         self.0.membership.seed.load().fingerprint(value)
+    }
+
+    /// Returns the fleet as a region; `None` outside a world.
+    pub fn region(&self) -> Option<Arc<Region>> {
+        self.0.region.load_full()
+    }
+
+    /// Puts another portion of the worldwide limits in force.
+    pub fn set_region(&self, region: Option<Region>) {
+        self.0.region.store(region.map(Arc::new));
     }
 
     /// Returns this server's room for further keys of a charge's limit.

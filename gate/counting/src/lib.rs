@@ -14,6 +14,7 @@ mod metrics;
 mod minimum;
 mod peers;
 mod records;
+mod region;
 mod seed;
 mod settings;
 
@@ -24,6 +25,7 @@ pub use self::{
     admission::Reservation,
     handle::{Counting, Mode},
     metrics::Metric,
+    region::Region,
     settings::{
         DEFAULT_MAX_KEYS, DEFAULT_TIMEOUT, FleetSettings, PeerTlsFiles, Settings, StartError,
     },

@@ -3,6 +3,7 @@
 use std::iter;
 
 use weir_gate_core::Key;
+use weir_model::world::WorldSeed;
 
 /// The end of each value. No text contains this byte, so different lists never hash the same bytes.
 const SEPARATOR: u8 = 0xff;
@@ -28,6 +29,15 @@ impl Seed {
         let secret = numbers.map(u64::to_le_bytes);
         Self(blake3::derive_key(
             "weir gate v1 keys of a fleet",
+            secret.as_flattened(),
+        ))
+    }
+
+    /// Returns the seed for the worldwide limits of all regions.
+    pub(crate) fn of_world(WorldSeed(numbers): WorldSeed) -> Self {
+        let secret = numbers.map(u64::to_le_bytes);
+        Self(blake3::derive_key(
+            "weir gate v1 keys of a world",
             secret.as_flattened(),
         ))
     }

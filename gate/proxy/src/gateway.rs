@@ -303,6 +303,11 @@ impl Gateway {
             .await
     }
 
+    /// Repeats the reset of a key that an application has made in another region; `None` without a policy.
+    pub async fn repeat_reset(&self, limit: &str, key: &str) -> Option<Result<(), ResetError>> {
+        Some(self.policy()?.rules.repeat_reset(limit, key).await)
+    }
+
     /// Moves a customer's running months to its present calendar. Returns false without a policy.
     pub async fn align_months(&self, customer: &str) -> bool {
         let Some(policy) = self.policy() else {

@@ -1,4 +1,4 @@
-//! Receives the requests document, the API keys, the overrides and the bans from the node.
+//! Receives the requests document with its portion, the API keys, the overrides and the bans from the node.
 //!
 //! They stay in force while the node is down. A gate that starts then takes them from its own copy.
 
@@ -117,7 +117,7 @@ impl Feed {
         let _ended = spawn_blocking(move || {
             feed.bans.apply(std::mem::take(&mut update.ban_shards));
             let mut next = feed.in_force.borrow().clone();
-            let has_changed = next.apply(update, &feed.gateway);
+            let has_changed = next.apply(update, &feed.gateway, &feed.socket);
             feed.in_force.send_if_modified(|in_force| {
                 *in_force = next;
                 has_changed && in_force.is_complete()

@@ -1,15 +1,19 @@
 //! The document, the keys and the overrides that a gate has from its node, and their form on the disk.
 
-use std::{collections::BTreeMap, io, sync::Arc};
+use std::{collections::BTreeMap, io, path::Path, sync::Arc};
 
 use prost::Message as _;
 use tracing::{error, info};
 use weir_admission::by_shard;
+use weir_counting::Region;
 use weir_language::{
     json_lines,
     requests::{self, Scope},
 };
-use weir_model::requests::{ApiKey, Override};
+use weir_model::{
+    requests::{ApiKey, Override},
+    world::Portion,
+};
 use weir_proto::gate::v1::{FeedDocument, FeedShard, FeedUpdate};
 use weir_proxy::Gateway;
 
@@ -35,7 +39,12 @@ impl InForce {
     }
 
     /// Puts all of an update in force, except for its bans. Returns true if anything may have changed.
-    pub(super) fn apply(&mut self, mut update: FeedUpdate, gateway: &Gateway) -> bool {
+    pub(super) fn apply(
+        &mut self,
+        mut update: FeedUpdate,
+        gateway: &Gateway,
+        node_socket: &Path,
+    ) -> bool {
         let admission = gateway.admission();
         if let Some(keys) = update.keys.and_then(|lines| parse(&lines, "API keys")) {
             for (index, keys) in by_shard(keys, |key: &ApiKey| ApiKey::shard_of(&key.hash)) {
@@ -63,10 +72,29 @@ impl InForce {
             }
         }
         // The document comes last, since it makes a starting gate ready.
-        update
+        update.document.is_some_and(|document| {
+            let has_new_portion = self.set_portion(&document, gateway, node_socket);
+            self.set_document(document, gateway) || has_new_portion
+        }) || has_shards
+    }
+
+    /// Puts the portion of a document in force. It applies to the last document too, which stays if the new one
+    /// cannot be read. Returns true if that one has changed.
+    fn set_portion(&mut self, new: &FeedDocument, gateway: &Gateway, node_socket: &Path) -> bool {
+        let region = new.portion.as_ref().map(|wire| {
+let portion = Portion::try_from(wire).inspect_err(|error| error!(%error, "cannot read the portion; worldwide limits refuse all requests"));
+Region::new(portion.unwrap_or_default(), node_socket.to_owned())
+});
+        gateway.admission().counting().set_region(region);
+        let Some(last) = self
             .document
-            .is_some_and(|document| self.set_document(document, gateway))
-            || has_shards
+            .as_mut()
+            .filter(|last| last.portion != new.portion)
+        else {
+            return false;
+        };
+        Arc::make_mut(last).portion.clone_from(&new.portion);
+        true
     }
 
     fn set_document(&mut self, document: FeedDocument, gateway: &Gateway) -> bool {

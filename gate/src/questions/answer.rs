@@ -34,6 +34,7 @@ pub(crate) async fn answer(parts: &RunningGate, question: GateQuestion) -> GateR
         Some(Kind::Explain(question)) => explain(&parts.gateway, question).await,
         Some(Kind::Call(question)) => explain_call(&parts.gateway, question).await,
         Some(Kind::Reset(question)) => reset(&parts.gateway, question).await,
+        Some(Kind::CallReset(question)) => repeat_reset(&parts.gateway, question).await,
         Some(Kind::Customer(question)) => customer(&parts.gateway, question).await,
         Some(Kind::Figures(question)) => {
             let figures = parts.figures(question).await;
@@ -143,6 +144,7 @@ async fn reset(
         key,
         parts,
         was_used,
+        is_worldwide,
     } = gateway.reset(&limit, &key).await.ok_or(NO_POLICY)??;
     info!(limit, ?key, "reset a counter");
     let mut text = match key.as_str() {
@@ -161,10 +163,22 @@ async fn reset(
         );
     }
     let parts = serde_json::Value::from_iter(parts);
-    reply(
-        &json!({ "limit": limit, "key": key, "existed": was_used, "parts": parts }),
-        text,
-    )
+    let mut object = json!({ "limit": limit, "key": key, "existed": was_used, "parts": parts });
+    if is_worldwide {
+        object["worldwide"] = true.into();
+    }
+    reply(&object, text)
+}
+
+async fn repeat_reset(
+    gateway: &Gateway,
+    ResetQuestion { limit, key }: ResetQuestion,
+) -> Result<GateReply, Obstacle> {
+    gateway
+        .repeat_reset(&limit, &key)
+        .await
+        .ok_or(NO_POLICY)??;
+    Ok(GateReply::default())
 }
 
 fn tail(gateway: &Gateway, question: TailQuestion) -> Result<GateReply, Obstacle> {

@@ -257,10 +257,19 @@ fn limit(preview: &LimitPreview) -> String {
         0 => String::new(),
         ms => format!(", restored in {} s", ms.div_ceil(1_000)),
     };
-    let (remaining, capacity) = (counter.remaining, counter.capacity);
+    let remaining = counter.remaining;
+    let capacity = match counter.part {
+        Some(part) => format!("this region's {part}"),
+        None => counter.capacity.to_string(),
+    };
     let verdict = verdict.replace('_', " ");
     let mut text = format!(
         "{name} ({allowance}) {verdict}: costs {cost}, {remaining} of {capacity} left{key}{restored}"
+    );
+    text.extend(
+        counter
+            .part
+            .map(|_| format!("; {} worldwide", counter.capacity)),
     );
     let statuses = preview.counted_statuses.join(" or ");
     text.extend(

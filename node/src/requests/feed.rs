@@ -7,14 +7,20 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 use weir_coord::zookeeper::table::{Row, SHARDS, Shard, Snapshot};
 use weir_language::json_lines;
-use weir_model::requests::Override;
+use weir_model::{
+    requests::Override,
+    world::{Portion, WORLD_LEVEL},
+};
 use weir_proto::gate::v1::{
     BanReceipt, ConfirmBansReply, FeedDocument, FeedRequest, FeedShard, FeedUpdate,
     feed_server::{Feed, FeedServer},
 };
 use weir_system::in_background;
 
-use super::{copy::LocalCopy, old_gates::OldGates};
+use super::{
+    copy::{LocalCopy, RequestsDocument},
+    old_gates::OldGates,
+};
 use crate::bans::{BanFeed, Bans};
 
 /// Number of rows from which an update takes no further shard. That keeps the buffers of a gate small.
@@ -90,10 +96,10 @@ async fn send_changes(
     let (mut keys, mut overrides) = (ShardFeed::new(), ShardFeed::new());
     // A gate refuses a whole shard if it cannot read one line.
     let is_readable = move |one: &Override| reads >= Override::EXTENDED_LEVEL || !one.is_extended();
-    let mut sent_document = None;
+    let mut documents = DocumentFeed::default();
     loop {
         let mut permit = sender.reserve().await.ok()?;
-        let document = unsent(&copy.document.borrow_and_update(), &mut sent_document);
+        let document = documents.take_unsent(&mut copy, reads);
         let latest_keys = copy.keys.borrow_and_update().clone()?;
         keys.note(&latest_keys.keys);
         let (ban_shards, ban_receipt) = bans.take_unsent().await;
@@ -116,10 +122,7 @@ async fn send_changes(
         } else if !mem::take(&mut keys.unsent).is_empty() {
             update.keys = Some(in_background(move || json_lines::format(latest_keys.all())).await);
         }
-        update.document = document.map(|document| FeedDocument {
-            version: document.stored.version.0,
-            text: document.stored.text.clone(),
-        });
+        update.document = document;
         match update == FeedUpdate::default() {
             true => drop(permit),
             false => permit.send(Ok(update)),
@@ -136,6 +139,28 @@ fn unsent<T>(latest: &Option<Arc<T>>, sent: &mut Option<Arc<T>>) -> Option<Arc<T
     let latest = latest.as_ref()?;
     let is_sent = sent.as_ref().is_some_and(|sent| Arc::ptr_eq(sent, latest));
     (!is_sent).then(|| Arc::clone(sent.insert(Arc::clone(latest))))
+}
+
+/// The document and the portion that one gate has received last.
+#[derive(Default)]
+struct DocumentFeed {
+    document: Option<Arc<RequestsDocument>>,
+    portion: Option<Portion>,
+}
+
+impl DocumentFeed {
+    /// Returns both for a gate with the level `reads`, if either has changed.
+    fn take_unsent(&mut self, copy: &mut LocalCopy, reads: u32) -> Option<FeedDocument> {
+        let is_new = unsent(&copy.document.borrow_and_update(), &mut self.document).is_some();
+        let document = self.document.as_ref()?;
+        let portion = copy.portion_for(document).filter(|_| reads >= WORLD_LEVEL);
+        let has_new_portion = mem::replace(&mut self.portion, portion) != self.portion;
+        (is_new || has_new_portion).then(|| FeedDocument {
+            version: document.stored.version.0,
+            text: document.stored.text.clone(),
+            portion: self.portion.as_ref().map(Into::into),
+        })
+    }
 }
 
 /// The shards of a table on their way to one gate.

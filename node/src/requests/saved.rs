@@ -21,6 +21,8 @@ pub(crate) const FILE: &str = "requests.json";
 #[derive(Clone)]
 pub(super) struct Saved {
     pub(super) document: Arc<StoredRequests>,
+    /// True if the fleet had the record of a world, which is in another file.
+    pub(super) is_of_world: bool,
     pub(super) keys: Arc<KeySet>,
     pub(super) overrides: Snapshot<Override>,
 }
@@ -30,6 +32,8 @@ pub(super) struct Saved {
 struct Content<Document, Key, Row> {
     fleet: String,
     document: Document,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_of_world: bool,
     keys: Vec<Key>,
     #[serde(default)]
     keys_revision: Revision,
@@ -63,6 +67,7 @@ impl SavedFile {
                 overrides.created_at_ms = content.overrides_created_at_ms;
                 return Some(Saved {
                     document: Arc::new(content.document),
+                    is_of_world: content.is_of_world,
                     keys: Arc::new(KeySet::saved(content.keys, content.keys_revision)),
                     overrides,
                 });
@@ -94,6 +99,7 @@ fn write(parts: Option<&(String, Saved)>, to: impl io::Write) -> io::Result<()> 
         fleet,
         Saved {
             document,
+            is_of_world,
             keys,
             overrides,
         },
@@ -101,6 +107,7 @@ fn write(parts: Option<&(String, Saved)>, to: impl io::Write) -> io::Result<()> 
     let content = Content {
         fleet: fleet.clone(),
         document: &**document,
+        is_of_world: *is_of_world,
         keys: keys.all().collect(),
         keys_revision: keys.revision(),
         // This host's clock may be wrong, and its copy may have to restore the table.

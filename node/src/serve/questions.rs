@@ -38,21 +38,26 @@ pub struct QuestionsService {
 }
 
 impl QuestionsService {
-    /// Creates the gRPC server. `security` is used for connections to other members.
+    /// Creates the service. `security` is used for connections to other members.
     #[must_use]
-    pub fn server(
+    pub fn new(
         (relay, recorder): (GateRelay, Recorder),
         request_sender: RequestSender,
         security: Security,
-    ) -> QuestionsServer<Self> {
+    ) -> Self {
         let admin = AdminService::new(request_sender, security.clone());
-        QuestionsServer::new(Self {
+        Self {
             relay,
             recorder,
             admin,
             security,
-        })
-        .max_decoding_message_size(MAX_MESSAGE_BYTES)
+        }
+    }
+
+    /// Returns the gRPC server.
+    #[must_use]
+    pub fn server(self) -> QuestionsServer<Self> {
+        QuestionsServer::new(self).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
     /// Asks the live members, in the order in which they accept a connection, until one has a gate.
@@ -130,7 +135,7 @@ fn authorize(request: &mut Request<GateQuestion>) -> Result<(), Status> {
         Some(
             Kind::Figures(_) | Kind::Call(_) | Kind::Customer(_) | Kind::Tail(_) | Kind::Traffic(_),
         ) => {}
-        Some(Kind::Reset(_) | Kind::Files(_)) => as_operator?,
+        Some(Kind::Reset(_) | Kind::CallReset(_) | Kind::Files(_)) => as_operator?,
         None => {
             return Err(Status::unimplemented(
                 "this node does not know the question",

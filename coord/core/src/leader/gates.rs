@@ -5,7 +5,7 @@ use alloc::{
     vec::Vec,
 };
 
-use weir_model::{Nanos, NodeId, message::ToNode, partition::Table};
+use weir_model::{Nanos, NodeId, message::ToNode, partition::Table, world::Portion};
 
 use super::state::{Command, Leader};
 use crate::partitions::GateView;
@@ -25,6 +25,17 @@ impl Leader {
         let before = &self.roster.awaited;
         let has_reported = |node| (node, before.get(&node) == Some(&true));
         self.roster.awaited = nodes.map(has_reported).collect();
+    }
+
+    /// Sets this node's copy of the fleet's portion, which is `None` outside a world. Leaving a world raises `revision` too.
+    pub fn set_portion(&mut self, revision: u64, portion: Option<&Portion>) {
+        self.partitions.set_portion(revision, portion);
+    }
+
+    /// Returns true if no gate can admit a strict request under a portion below this revision any more.
+    #[must_use]
+    pub fn gates_enforce(&self, revision: u64, now: Nanos) -> bool {
+        self.campaign.is_none() && self.partitions.enforces(revision, now)
     }
 
     /// Returns the gates of the fleet.

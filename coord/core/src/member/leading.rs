@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use weir_model::{Nanos, NodeId, Term, message::FromNode};
+use weir_model::{Nanos, NodeId, Term, message::FromNode, world::Portion};
 
 use super::{
     interface::{Event, Inherited, Output, Request},
@@ -219,6 +219,13 @@ impl Member {
             | Request::Confirm(_)
             | Request::StorePartitions(_)
             | Request::NoteTrial(_) => {}
+        }
+    }
+
+    /// Calls [`Leader::set_portion`] if this node leads. Repeat it before each tick.
+    pub fn set_portion(&mut self, revision: u64, portion: Option<&Portion>) {
+        if let Some(leader) = &mut self.leader {
+            leader.set_portion(revision, portion);
         }
     }
 

@@ -255,6 +255,15 @@ impl Gates {
         })
     }
 
+    /// Returns true if some gate may have a lease, and an older table than this one of the present term.
+    pub(super) fn may_count_before(&self, version: Version, now: Nanos) -> bool {
+        now < self.inherited_end
+            || self.all.values().any(|state| {
+                let is_current = state.table.term == version.term && state.table >= version;
+                now < state.lease_end && !is_current && !state.has_stopped()
+            })
+    }
+
     /// Ends the leases of the gates on lossy hosts while they may count a partition, if a healthy gate can take it.
     pub(super) fn evict_lossy(&mut self, table: &Table, timing: Timing, now: Nanos) {
         let can_take = |state: &GateState| {

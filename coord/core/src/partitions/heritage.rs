@@ -60,6 +60,8 @@ pub(super) fn continued(
             since_s,
             source: earlier.position(),
         },
+        // The revisions of portions may begin anew too.
+        portion: None,
         ..earlier.clone()
     };
     for (_, row) in &mut table.rows {

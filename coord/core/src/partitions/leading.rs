@@ -13,6 +13,7 @@ use weir_model::{
         Gap, GateLease, GatePhase, GateReport, Heritage, HostGates, PARTITIONS, Partition, Row,
         RowEventKind, Table, Version,
     },
+    world::Portion,
 };
 
 use super::{
@@ -21,6 +22,7 @@ use super::{
     groups,
     heritage::{self, Offers},
     placement::Placement,
+    portion::PortionRollout,
     rows,
     strict_since::StrictSince,
 };
@@ -48,6 +50,7 @@ pub struct Partitions {
     offers: Offers,
     /// The end of the wait for further offers.
     offers_due: Option<Nanos>,
+    portion: PortionRollout,
 }
 
 impl Partitions {
@@ -63,6 +66,7 @@ impl Partitions {
             gates: Gates::new(rules),
             offers: Offers::default(),
             offers_due: None,
+            portion: PortionRollout::default(),
         }
     }
 
@@ -89,6 +93,20 @@ impl Partitions {
                 term: self.term,
                 change: 0,
             };
+        }
+    }
+
+    /// Sets this node's copy of the fleet's portion, which is `None` outside a world. Leaving a world raises `revision` too.
+    pub fn set_portion(&mut self, revision: u64, portion: Option<&Portion>) {
+        self.portion.set(revision, portion);
+    }
+
+    /// Returns true if no gate can admit a strict request under a portion below this revision any more.
+    #[must_use]
+    pub fn enforces(&self, revision: u64, now: Nanos) -> bool {
+        match self.table {
+            Some(_) => self.portion.is_enforced(revision, &self.gates, now),
+            None => self.gates.all.is_empty(),
         }
     }
 
@@ -233,7 +251,7 @@ impl Partitions {
             .iter()
             .any(is_lost)
             .then(|| Placement::new(table, &self.gates));
-        let mut has_changed = false;
+        let mut has_changed = self.portion.update(table);
         for (_, row) in &mut table.rows {
             let spare = || self.gates.all.get(&placement.as_mut()?.take_spare()?);
             let changed = rows::after_failure(row, &self.gates, spare, timing, now)
@@ -302,6 +320,7 @@ impl Partitions {
             has_successor: true,
             awaits_disks: !has_disk,
             heritage: Heritage::default(),
+            portion: None,
             rows: Partition::all().take(self.row_count).map(row).collect(),
         })
     }
@@ -333,6 +352,7 @@ impl Partitions {
         let Some(table) = &self.proposed else {
             return;
         };
+        self.portion.commit(table);
         let mut changes = BTreeMap::from([(Version::default(), table.clone())]);
         for state in self.gates.all.values_mut() {
             let Some((anchor, lease)) = state.proposed.take() else {

@@ -9,6 +9,7 @@
 //! - **New fleets** (18): a leader without a table continues the one in the gates' files (`heritage.rs`).
 //!
 //! - **Health** (24): a sick gate loses its partitions, and cannot drop a healthy backup (`accusations.rs`).
+//! - **Portions** (25): a lowered portion holds once no lease with an older table is left (`portion.rs`).
 //!
 //! `placement.rs` chooses the gates, within the group that `groups.rs` finds (rule 19). Safety does not depend on
 //! their choices.
@@ -19,6 +20,7 @@ mod groups;
 mod heritage;
 mod leading;
 mod placement;
+mod portion;
 mod rows;
 mod strict_since;
 

@@ -49,6 +49,8 @@ pub(super) struct Extras {
 pub(super) struct Finding {
     pub(super) rule: Arc<Rule>,
     pub(super) allowance: Allowance,
+    /// The tokens of the allowance that this region has: all, unless the limit is worldwide.
+    pub(super) part: u32,
     pub(super) amount: u64,
     pub(super) outcome: Outcome,
 }
@@ -210,7 +212,7 @@ impl Finding {
 
     pub(super) fn standing(&self, is_counted: bool) -> Standing<'_> {
         self.rule
-            .standing(self.allowance, &self.outcome, is_counted)
+            .standing(self.allowance, self.part, &self.outcome, is_counted)
     }
 }
 

@@ -46,6 +46,8 @@ pub enum CallError {
     NoPolicy,
     #[error("the owner of a counter did not confirm the reset; try again")]
     Unconfirmed,
+    #[error("not all regions have confirmed the reset: {0}; try again")]
+    UnconfirmedElsewhere(String),
     #[error("{message}")]
     Other { message: String, is_temporary: bool },
 }
@@ -57,6 +59,7 @@ impl CallError {
             self,
             Self::NoPolicy
                 | Self::Unconfirmed
+                | Self::UnconfirmedElsewhere(_)
                 | Self::Other {
                     is_temporary: true,
                     ..

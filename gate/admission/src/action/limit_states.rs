@@ -34,7 +34,10 @@ async fn state(finding: &Finding, call: &Call<'_>, is_counted: bool) -> CallLimi
         outcome,
         ..
     } = finding;
-    let limit = numbers(*allowance);
+    let limit = match rule.limit.is_worldwide {
+        true => call.charge(rule, *allowance).limit,
+        false => numbers(*allowance),
+    };
     let is_refused = outcome.verdict != Verdict::Within;
     let reset = match limit {
         Limit::Slots { .. } => Duration::ZERO,

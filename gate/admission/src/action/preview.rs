@@ -11,7 +11,10 @@ use super::{
     error::CallError,
     fields::Field,
 };
-use crate::{limit::Rule, overrides::CustomerOverrides, preview::LimitPreview, rules::Rules};
+use crate::{
+    limit::Rule, overrides::CustomerOverrides, preview::LimitPreview, requester::Requester as _,
+    rules::Rules,
+};
 
 /// The result of [`Rules::preview_call`].
 #[derive(Serialize)]
@@ -55,19 +58,24 @@ async fn read(
 ) -> Result<(LimitPreview, Option<Finding>), CallError> {
     let allowance = call.terms.allowance(&rule.limit, call.plan);
     let amount = call.amount(&rule.limit);
-    let mut preview = LimitPreview::unread(rule, allowance, amount.try_into().unwrap_or(u32::MAX));
+    let mut preview = LimitPreview::unread(
+        rule,
+        call.counting(),
+        allowance,
+        amount.try_into().unwrap_or(u32::MAX),
+    );
     preview.left_out_by = call.exemption(rule)?;
     preview.is_override = call.terms.of_limit(&rule.limit).is_some();
     let mut finding = None;
     if preview.left_out_by.is_some() {
         preview.verdict = "left_out";
     } else if let Some(allowance) = allowance {
-        let outcome = preview
-            .read_counter(rule, allowance, call.charge(rule, allowance), call)
-            .await;
+        let charge = call.charge(rule, allowance);
+        let outcome = preview.read_counter(rule, allowance, charge, call).await;
         finding = (!rule.limit.is_shadow).then(|| Finding {
             rule: rule.clone(),
             allowance,
+            part: charge.limit.size(),
             amount,
             outcome,
         });

@@ -1,10 +1,13 @@
 //! The reset of a call's keys by its application.
 
-use weir_proto::gate::v1::CallReply;
+use futures::future::join_all;
+use weir_model::names::printable;
+use weir_proto::{gate::v1::CallReply, regions::v1::KeyReset};
 
 use super::{call::Call, error::CallError, fields::Field};
 use crate::{
-    overrides::CustomerOverrides, repetitions::Claim, requester::Requester as _, rules::Rules,
+    overrides::CustomerOverrides, repetitions::Claim, requester::Requester as _, reset::ResetError,
+    rules::Rules,
 };
 
 impl Rules {
@@ -19,6 +22,7 @@ impl Rules {
         let mut call = Call::parse(counting, &action.declared, fields)?;
         self.override_call(&mut call, &mut overrides);
         let mut charges = Vec::new();
+        let mut elsewhere = Vec::new();
         let mut reset = 0;
         for rule in action.limits.iter().filter(|rule| rule.limit.is_resettable) {
             match call.check_key(rule) {
@@ -26,7 +30,13 @@ impl Rules {
                 Err(_) if rule.limit.is_shadow => continue,
                 checked => checked?,
             }
-            charges.extend(rule.resets(counting, &call.key(&rule.limit)));
+            let key = call.key(&rule.limit);
+            charges.extend(rule.resets(counting, &key));
+            if let Some(region) = rule.region(counting) {
+                let limit = rule.limit.name.clone();
+                elsewhere
+                    .push(async move { region.reset_elsewhere(KeyReset { limit, key }).await });
+            }
             reset += 1;
         }
         let claim = call.claim("reset", self.admission.repetitions()).await?;
@@ -37,6 +47,9 @@ impl Rules {
             .clear(&charges)
             .await
             .ok_or(CallError::Unconfirmed)?;
+        for result in join_all(elsewhere).await {
+            result.map_err(|cause| CallError::UnconfirmedElsewhere(printable(&cause)))?;
+        }
         if let Some(Claim::First(first)) = claim {
             first.store(&CallReply {
                 reset,
@@ -44,5 +57,16 @@ impl Rules {
             });
         }
         Ok(reset)
+    }
+
+    /// Repeats the reset of a key that an application has made in another region.
+    pub async fn repeat_reset(&self, name: &str, key: &str) -> Result<(), ResetError> {
+        let rule = self.limits.iter().find(|rule| {
+            *rule.name == *name && rule.limit.is_worldwide && rule.limit.is_resettable
+        });
+        let rule = rule.ok_or_else(|| ResetError::NotResettable(name.to_owned()))?;
+        let counting = self.admission.counting();
+        let cleared = counting.clear(&rule.resets(counting, key)).await;
+        cleared.map(drop).ok_or(ResetError::Unconfirmed)
     }
 }

@@ -150,6 +150,7 @@ impl ActionRules {
             findings.push(Finding {
                 rule: item.rule.clone(),
                 allowance: item.allowance,
+                part: item.part,
                 amount: call.amount(&item.rule.limit),
                 outcome,
             });
@@ -215,8 +216,9 @@ impl ActionRules {
                 && !rule.is_suspended(admission.counting())
                 && let Some(allowance) = call.terms.allowance(&rule.limit, call.plan)
             {
-                items.push(Item::of(rule, allowance, None));
-                charges.push(call.charge(rule, allowance));
+                let charge = call.charge(rule, allowance);
+                items.push(Item::of(rule, allowance, &charge, None));
+                charges.push(charge);
             }
         }
         Ok((items, charges))

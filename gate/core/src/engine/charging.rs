@@ -221,7 +221,15 @@ impl Engine {
         })
     }
 
-    fn decide_elastic(&mut self, ask: Ask, epoch: u64, now: Time) -> Answer {
+    /// Lowers a worldwide charge to the fleet's portion. An elastic limit counts the key of another world too.
+    fn confine_elastic(&self, charge: &mut Charge, now: Time) {
+        if let Some(fleet) = self.ownership.fleet() {
+            fleet.confine(charge, &self.counts, now);
+        }
+    }
+
+    fn decide_elastic(&mut self, mut ask: Ask, epoch: u64, now: Time) -> Answer {
+        self.confine_elastic(&mut ask.charge, now);
         let charge = &ask.charge;
         if charge.clearing == Some(Clearing::AllPeriods) {
             return self.refill_all_periods(*charge, now);
@@ -349,8 +357,9 @@ impl Engine {
         }
     }
 
-    fn refund_as_owner(&mut self, charge: Charge, block: Block, now: Time) {
+    fn refund_as_owner(&mut self, mut charge: Charge, block: Block, now: Time) {
         if !charge.is_strict {
+            self.confine_elastic(&mut charge, now);
             let epoch = self.ownership.epoch(charge.key.partition());
             deciding::refund(&mut self.counts.elastic, charge, block, epoch, now);
             self.note_change(charge.key, now);

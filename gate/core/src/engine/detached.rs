@@ -14,7 +14,7 @@ use crate::{
     counter::Excess,
     deciding,
     key::Key,
-    limit::{Charge, Outcome, Receipt},
+    limit::{Charge, Outcome, Receipt, Sharing},
     message::{MAX_COUNTERS_PER_MESSAGE, Message},
     recent::RecentShard,
     table::DetachedShard,
@@ -69,7 +69,8 @@ impl Detached {
         !(charge.is_strict
             || charge.is_shadow
             || charge.limit.is_slots()
-            || charge.clearing.is_some())
+            || charge.clearing.is_some()
+            || matches!(charge.sharing, Sharing::World { .. }))
     }
 
     /// Decides a charge of this partition. Returns `None`, and changes nothing, if [`Engine::charge`] has to.

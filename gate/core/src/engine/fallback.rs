@@ -226,6 +226,6 @@ impl Engine {
     /// Returns true if a charge is too much to admit on the guess that its key is not used up.
     fn needs_count(&self, charge: Charge, debt: u64) -> bool {
         let tolerance = charge.limit.tolerance(self.ownership.servers(&self.links));
-        charge.limit.is_lasting() && debt.saturating_add_signed(charge.hits) > tolerance
+        charge.is_lasting() && debt.saturating_add_signed(charge.hits) > tolerance
     }
 }

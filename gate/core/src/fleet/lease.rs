@@ -62,7 +62,11 @@ impl Lease {
             }
             changed.push(*partition);
         }
-        self.table = Table { rows, ..**changes };
+        self.table = Table {
+            rows,
+            portion: changes.portion.clone(),
+            ..**changes
+        };
         changed
     }
 }

@@ -44,7 +44,7 @@ pub(super) fn bridge(row: &Row, ended_by: Duration, charge: Charge, cx: &mut Con
             has_only_use: false,
         };
         // Other gates may still hold requests that the lost owner has admitted on tokens of the future.
-        let mut overdraft = charge.max_overdraft.max(charge.overdraft);
+        let mut overdraft = charge.max_overdraft().max(charge.overdraft);
         if cx.common.rules.breaks(Mutation::WaitIgnored) {
             overdraft = 0;
         }

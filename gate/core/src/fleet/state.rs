@@ -22,6 +22,7 @@ use super::{
 };
 use crate::{
     counts::Counts,
+    dealing,
     key::Key,
     limit::{Charge, Outcome},
     links::{COPY_BUDGET, Links, Output},
@@ -203,10 +204,12 @@ impl Fleet {
     pub(crate) fn decide_strict(
         &mut self,
         id: u64,
-        pending: Pending,
+        mut pending: Pending,
         parts: EngineState<'_>,
     ) -> Option<Outcome> {
-        if self.lease.table.awaits_disks {
+        if self.lease.table.awaits_disks
+            || !self.confine(&mut pending.ask.charge, parts.counts, parts.now)
+        {
             return Some(Outcome::unavailable(pending.ask.charge));
         }
         let partition = pending.ask.charge.key.partition();
@@ -215,14 +218,33 @@ impl Fleet {
         })?
     }
 
+    /// Rule 25, *portions*: lowers a worldwide charge to the portion in the table. Returns false if it is of another world.
+    #[inline]
+    pub(crate) fn confine(&self, charge: &mut Charge, counts: &Counts, now: Time) -> bool {
+        let table = if charge.is_strict {
+            &counts.strict
+        } else {
+            &counts.elastic
+        };
+        let portion = self.lease.table.portion.as_deref();
+        portion.is_none_or(|portion| dealing::confine(charge, portion, table, now))
+    }
+
     pub(crate) const fn rules(&self) -> Rules {
         self.common.rules
     }
 
-    pub(crate) fn refund_strict(&mut self, charge: Charge, block: Block, parts: EngineState<'_>) {
-        self.with_role(charge.key.partition(), parts, |role, _, cx| {
-            role.refund_strict(charge, block, cx)
-        });
+    pub(crate) fn refund_strict(
+        &mut self,
+        mut charge: Charge,
+        block: Block,
+        parts: EngineState<'_>,
+    ) {
+        if self.confine(&mut charge, parts.counts, parts.now) {
+            self.with_role(charge.key.partition(), parts, |role, _, cx| {
+                role.refund_strict(charge, block, cx)
+            });
+        }
     }
 
     /// Returns a request whose answer is held back.

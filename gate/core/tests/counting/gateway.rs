@@ -2,7 +2,7 @@
 
 use std::{num::NonZeroU64, time::Duration};
 
-use weir_gate_core::{Charge, Limit, Verdict};
+use weir_gate_core::{Charge, Limit, Sharing, Verdict};
 
 use super::{DAY_S, at_ms, bucket, decide, hit, single};
 
@@ -108,7 +108,7 @@ fn a_strict_limit_refuses_without_a_fleet() {
 fn only_a_charge_within_its_minimum_takes_the_headroom() {
     let mut engine = single(10);
     let borrowing = Charge {
-        headroom: 50,
+        sharing: Sharing::Minimum { headroom: 50 },
         ..hit(1, bucket(100, 100))
     };
     let within = Charge {

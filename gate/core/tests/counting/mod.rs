@@ -2,6 +2,7 @@
 
 mod alone;
 mod calendars;
+mod dealing;
 mod detached;
 mod gateway;
 mod properties;

@@ -10,12 +10,13 @@ use std::{
 use proptest::{collection::vec, prelude::*};
 use weir_gate_core::{
     Charge, Counter, Decision, Engine, GateId, Key, Limit, MAX_CLOCK_SKEW, Outcome, Output,
-    Partition, Record, Time, Verdict,
+    Partition, Record, Sharing, Time, Verdict,
 };
 use weir_model::{
     Nanos, NodeId, Term,
     message::Shared,
     partition::{Gate, GateLease, Row, StoreId, Table, Version},
+    world::Portion,
 };
 
 use super::{at_ms, bucket};
@@ -24,23 +25,30 @@ const GATE: GateId = GateId(1);
 const STORE: StoreId = StoreId(2);
 
 /// The only gate of a fleet, and its file.
-struct Owner {
+pub(super) struct Owner {
     engine: Engine,
     file: Option<Record>,
     epoch: u64,
+    portion: Option<Portion>,
 }
 
 impl Owner {
-    fn start(file: Option<Record>, now: Time) -> Self {
+    pub(super) fn start(file: Option<Record>, now: Time) -> Self {
         let saved = file.filter(|record| !record.has_expired(now.unix));
         let engine = Engine::in_fleet(GATE, 100_000, STORE, saved.into_iter().collect(), now);
         let mut owner = Self {
             engine,
             file,
             epoch: 0,
+            portion: None,
         };
         owner.appoint(now);
         owner
+    }
+
+    pub(super) fn set_portion(&mut self, portion: &Portion, now: Time) {
+        self.portion = Some(portion.clone());
+        self.appoint(now);
     }
 
     /// Begins the next epoch, with a lease that outlasts the test.
@@ -68,6 +76,7 @@ impl Owner {
         let table = Table {
             version,
             rows: vec![(Partition(0), row)],
+            portion: self.portion.clone().map(Shared::new),
             ..Table::default()
         };
         let lease = GateLease {
@@ -85,7 +94,7 @@ impl Owner {
     }
 
     /// Decides a charge, and finishes the write that it needs.
-    fn decide(&mut self, charge: Charge, now: Time) -> Outcome {
+    pub(super) fn decide(&mut self, charge: Charge, now: Time) -> Outcome {
         let decision = self.engine.charge(charge, now);
         let mut decided = None;
         while let outputs @ [_, ..] = &self.engine.outputs().collect::<Vec<_>>()[..] {
@@ -107,14 +116,14 @@ impl Owner {
     }
 }
 
-fn strict(limit: Limit, hits: i64) -> Charge {
+pub(super) fn strict(limit: Limit, hits: i64) -> Charge {
     Charge {
         is_strict: true,
         ..Charge::new(Key([0, 0]), limit, hits)
     }
 }
 
-fn quota(quota: u32) -> Limit {
+pub(super) fn quota(quota: u32) -> Limit {
     let seconds = NonZeroU64::new(10).expect("it is not zero");
     Limit::Quota {
         seconds,
@@ -140,7 +149,7 @@ fn a_refund_gives_no_request_the_time_of_one_that_waits() {
     let mut owner = Owner::start(None, now);
     let charge = Charge {
         overdraft: 10,
-        max_overdraft: 10,
+        sharing: Sharing::Wait { max_overdraft: 10 },
         ..strict(bucket(10, 1), 1)
     };
     let [_, cancelled, waiting] = [(); 3].map(|()| owner.decide(charge, now));

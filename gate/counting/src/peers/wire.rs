@@ -7,7 +7,7 @@ use std::{
 
 use weir_gate_core::{
     Answer, Ask, Backup, Block, Boundaries, Charge, Clearing, GateId, Key, Limit, Message, Outcome,
-    Partition, Phase, Receipt, Recovered, Replication, Row, Slot, Verdict,
+    Partition, Phase, Receipt, Recovered, Replication, Row, Sharing, Slot, Verdict,
 };
 use weir_model::partition::StoreId;
 use weir_proto::{
@@ -270,6 +270,10 @@ pub(crate) fn encode_charge(charge: Charge) -> v1::Charge {
         } => (v1::Kind::ByTokens, seconds.get(), burst, tokens.get()),
         Limit::Slots { slots } => (v1::Kind::Slots, 0, slots, 0),
     };
+    let (whole, seed_check) = match charge.sharing {
+        Sharing::World { whole, seed_check } => (Some(whole), seed_check.into()),
+        _ => (None, 0),
+    };
     let Key([key_high, key_low]) = charge.key;
     v1::Charge {
         key_high,
@@ -282,8 +286,10 @@ pub(crate) fn encode_charge(charge: Charge) -> v1::Charge {
         is_strict: charge.is_strict,
         is_shadow: charge.is_shadow,
         overdraft: charge.overdraft,
-        max_overdraft: charge.max_overdraft,
-        headroom: charge.headroom,
+        max_overdraft: charge.max_overdraft(),
+        headroom: charge.headroom(),
+        whole,
+        seed_check,
         is_within_minimum: charge.is_within_minimum,
         boundaries_s: match charge.limit {
             Limit::Quota {
@@ -337,8 +343,13 @@ pub(crate) fn decode_charge(charge: Option<v1::Charge>) -> Result<Charge, WireEr
         is_strict: charge.is_strict,
         is_shadow: charge.is_shadow,
         overdraft: charge.overdraft,
-        max_overdraft: charge.max_overdraft,
-        headroom: charge.headroom,
+        sharing: match charge.whole {
+            None => Sharing::in_fleet(charge.max_overdraft, charge.headroom),
+            Some(whole) => Sharing::World {
+                whole,
+                seed_check: required(charge.seed_check.try_into().ok(), "Charge.seed_check")?,
+            },
+        },
         is_within_minimum: charge.is_within_minimum,
         clearing: match charge.clearing() {
             v1::Clearing::None => None,

@@ -1,8 +1,11 @@
 //! The request limits of every run.
 
-use std::num::{NonZeroU32, NonZeroU64};
+use std::{
+    num::{NonZeroU32, NonZeroU64},
+    ops::Range,
+};
 
-use weir_gate_core::{Charge, Key, Limit};
+use weir_gate_core::{Charge, Key, Limit, Sharing};
 
 /// The number of partitions with traffic. Each limit has one key in each.
 pub const USED_PARTITIONS: usize = 4;
@@ -34,10 +37,12 @@ pub struct RequestLimit {
 
 /// The number of leading [`LIMITS`] that have no minimums.
 pub(super) const PLAIN_LIMITS: usize = 12;
+/// The worldwide ones among them. Runs with several regions have no others.
+pub(super) const WORLDWIDE_LIMITS: Range<usize> = PLAIN_LIMITS + 6..LIMITS.len();
 
 /// All limits. Each one with minimums is followed by the buckets of its holders, one in each partition. Their parts
 /// add up to 90 %.
-pub const LIMITS: [RequestLimit; PLAIN_LIMITS + 6] = [
+pub const LIMITS: [RequestLimit; PLAIN_LIMITS + 10] = [
     limit("strict day", true, quota(DAY_S, 3_000), quota(DAY_S, 2_500)),
     limit("strict window", true, quota(10, 400), quota(10, 200)).with_refunds(),
     limit("strict burst", true, bucket(10, 100), bucket(10, 12)).with_refunds(),
@@ -69,6 +74,10 @@ pub const LIMITS: [RequestLimit; PLAIN_LIMITS + 6] = [
     holders(320, 160),
     shared("large shared", false, 2_000, 400),
     holders(2_000, 400),
+    worldwide("world day", quota(DAY_S, 230), quota(DAY_S, 190)),
+    worldwide("world window", quota(3, 23), quota(3, 17)).with_refunds(),
+    worldwide("world rate", bucket(7, 14), bucket(4, 14)).with_refunds(),
+    worldwide("world burst", bucket(6, 13), bucket(6, 9)),
 ];
 
 /// The key of one limit in one partition.
@@ -95,21 +104,33 @@ impl Customer {
         }
     }
 
-    pub(super) const fn limit(self) -> RequestLimit {
+    pub(crate) const fn limit(self) -> RequestLimit {
         LIMITS[self.limit]
+    }
+
+    /// Returns the place at which the dealing of a worldwide limit begins; 0 for other limits.
+    pub(crate) fn first_place(self) -> u64 {
+        match WORLDWIDE_LIMITS.contains(&self.limit) {
+            true => (29 * self.partition + self.limit) as u64,
+            false => 0,
+        }
+    }
+
+    fn key(self) -> Key {
+        let limit = self.limit as u64;
+        Key([
+            (self.partition as u64) << 56 | limit,
+            self.first_place() << 12 | limit,
+        ])
     }
 
     /// Returns true if a record in a file is this customer's. The engine changes the other bits of a key.
     pub(super) fn has_key(self, key: Key) -> bool {
-        (key.partition().index(), key.0[1]) == (self.partition, self.limit as u64)
+        (key.partition().index(), key.0[1]) == (self.partition, self.key().0[1])
     }
 
     pub(super) fn charge(self, hits: u64, is_lowered: bool) -> Charge {
         let limit = self.limit();
-        let key = Key([
-            (self.partition as u64) << 56 | self.limit as u64,
-            self.limit as u64,
-        ]);
         let numbers = if is_lowered {
             limit.smaller
         } else {
@@ -119,9 +140,8 @@ impl Customer {
             is_strict: limit.is_strict,
             // Requests differ in the time that they have left.
             overdraft: limit.max_overdraft / (1 + u32::from(hits % 2 == 1)),
-            max_overdraft: limit.max_overdraft,
-            headroom: limit.headroom,
-            ..Charge::new(key, numbers, hits as i64)
+            sharing: Sharing::in_fleet(limit.max_overdraft, limit.headroom),
+            ..Charge::new(self.key(), numbers, hits as i64)
         }
     }
 }
@@ -165,6 +185,13 @@ const fn roomy(name: &'static str, is_strict: bool, numbers: Limit) -> RequestLi
     RequestLimit {
         is_roomy: true,
         ..limit(name, is_strict, numbers, numbers)
+    }
+}
+
+const fn worldwide(name: &'static str, larger: Limit, smaller: Limit) -> RequestLimit {
+    RequestLimit {
+        max_hits: 3,
+        ..limit(name, true, larger, smaller)
     }
 }
 

@@ -37,8 +37,15 @@ fn messages_survive_the_wire() {
         is_strict: true,
         is_shadow: true,
         overdraft: 3,
-        max_overdraft: 5,
-        headroom: 7,
+        sharing: match limit {
+            Limit::Window { .. } => Sharing::Wait { max_overdraft: 5 },
+            Limit::Bucket { .. } => Sharing::Minimum { headroom: 7 },
+            Limit::Quota { .. } => Sharing::World {
+                whole: 20,
+                seed_check: 9,
+            },
+            Limit::Slots { .. } => Sharing::None,
+        },
         is_within_minimum: true,
         clearing: Some(Clearing::Reset),
     };

@@ -1,0 +1,387 @@
+//! Worldwide request limits, with a gate in each region.
+
+use std::{
+    fs,
+    io::{BufRead as _, BufReader, Write as _},
+    net::{TcpListener, TcpStream},
+};
+
+use serde_json::{Value, json};
+use weir_testkit::{DEADLINE, Gate, Ran, World, http, wait_until};
+
+/// No token of a rate returns during a test.
+const REQUESTS: &str = r#"
+version = 2
+route = [{ name = "page", path = "/", auth = [], respond = { status = 200 } }]
+action = [{ name = "quota" }, { name = "rate" }, { name = "elastic" }, { name = "second" }, { name = "model" }]
+
+[[limit]]
+name = "quota"
+actions = ["quota"]
+per = ["customer"]
+quota = "7 requests/month"
+plans = { tiny = "2 requests/month", large = "100 requests/month" }
+time_zone = "Asia/Tokyo"
+promise = "strict"
+reset = true
+scope = "world"
+
+[[limit]]
+name = "rate"
+actions = ["rate"]
+per = ["customer"]
+rate = "100 requests/day"
+burst = "100 requests"
+promise = "strict"
+block_for = "1min"
+reset = true
+scope = "world"
+
+[[limit]]
+name = "elastic"
+actions = ["elastic"]
+per = ["customer"]
+rate = "100 requests/day"
+burst = "100 requests"
+scope = "world"
+
+[[limit]]
+name = "shadow"
+actions = ["elastic"]
+quota = "100 requests/month"
+mode = "shadow"
+scope = "world"
+
+[[limit]]
+name = "second"
+actions = ["second"]
+quota = "100 requests/s"
+promise = "strict"
+scope = "world"
+
+[[limit]]
+name = "model"
+actions = ["model"]
+quota = "1000 tokens/month"
+reserve = "30 tokens"
+promise = "strict"
+scope = "world"
+
+[[limit]]
+name = "page"
+routes = ["page"]
+per = ["header:x-key"]
+quota = "7 requests/month"
+count = { status = [200] }
+scope = "world"
+"#;
+
+fn post(gate: &Gate, verb: &str, body: &Value) -> Option<http::Response> {
+    http::Connection::open(gate.http, DEADLINE)
+        .ok()?
+        .post(&format!("/v1/{verb}"), &body.to_string())
+        .ok()
+}
+
+/// Repeats a call until the gate can decide it.
+fn call(gate: &Gate, verb: &str, body: &Value) -> Value {
+    let mut reply = Value::Null;
+    wait_until(&format!("the gate decides {verb} {body}"), || {
+        let response = post(gate, verb, body);
+        reply = response
+            .and_then(|response| serde_json::from_str(&response.body).ok())
+            .unwrap_or_default();
+        reply["allowed"] == true || reply["reason"] == "over_limit"
+    });
+    reply
+}
+
+fn of(action: &str, customer: &str) -> Value {
+    json!({ "action": action, "customer": customer })
+}
+
+fn remaining(gate: &Gate, body: &Value) -> u64 {
+    call(gate, "peek", body)["remaining"].as_u64().unwrap()
+}
+
+fn remainders(gates: &[Gate; 3], body: &Value) -> [u64; 3] {
+    gates.each_ref().map(|gate| remaining(gate, body))
+}
+
+/// Takes the stated remainder at once, expects a refusal after it, and returns it.
+fn spend(gate: &Gate, body: &Value) -> u64 {
+    let left = remaining(gate, body);
+    if left > 0 {
+        let mut all = body.clone();
+        all["cost"] = left.into();
+        assert_eq!(call(gate, "take", &all)["allowed"], true, "{all}");
+    }
+    let refusal = call(gate, "take", body);
+    assert!(
+        refusal["allowed"] == false && refusal["remaining"] == 0 && refusal["wait_ms"] != 0,
+        "{body}: {refusal}"
+    );
+    left
+}
+
+fn spend_all(gates: &[Gate; 3], body: &Value) -> [u64; 3] {
+    gates.each_ref().map(|gate| spend(gate, body))
+}
+
+fn redis(gate: &Gate, command: &str) -> String {
+    let mut stream = TcpStream::connect(gate.redis).unwrap();
+    let words = Vec::from_iter(
+        command
+            .split(' ')
+            .map(|word| format!("${}\r\n{word}\r\n", word.len())),
+    );
+    write!(stream, "*{}\r\n{}", words.len(), words.concat()).unwrap();
+    BufReader::new(stream).lines().next().unwrap().unwrap()
+}
+
+#[test]
+fn a_gate_alone_has_the_whole_limit_and_new_counters_for_another_scope() {
+    let text = REQUESTS.replace("promise = \"strict\"", "");
+    let gate = Gate::alone(&text, |_| {});
+    let body = of("rate", "acme");
+    assert_eq!(spend(&gate, &body), 100);
+    assert_eq!(redis(&gate, "WEIR.RESET rate customer acme"), ":1");
+    assert_eq!(spend(&gate, &body), 100);
+    let report = Ran::of(&mut gate.weir(&["customer", "show", "acme", "--json"])).text();
+    assert!(!report.contains("worldwide"), "{report}");
+    fs::write(
+        gate.path("edge.toml"),
+        text.replace("\"world\"", "\"fleet\""),
+    )
+    .unwrap();
+    wait_until("the counter is new", || remaining(&gate, &body) == 100);
+}
+
+#[test]
+fn regions_divide_request_limits_through_resets_changes_and_restarts() {
+    let mut world = World::start();
+    let mut gates = World::PORTIONS.map(|(region, _)| world.gate(region, |_| {}));
+    world.apply("us", REQUESTS, &[]).text();
+    gates.iter_mut().for_each(Gate::wait_until_ready);
+    parts_add_up(&gates);
+    headers_state_the_regions_remainder(&world, &gates);
+    replies_name_the_part(&world, &gates[1]);
+    resets_reach_all_regions(&world, &gates);
+    portions_change(&world, &gates);
+    restarted_hosts_keep_to_the_portion(&mut world, &mut gates[1]);
+}
+
+#[test]
+fn a_gate_whose_node_misses_the_joining_and_a_change_keeps_to_the_portion() {
+    let mut world = World::unjoined();
+    world.add_node("us");
+    let mut outdated = Gate::beside(world.add_node("us"), |_| {});
+    let mut healthy = world.gate("us", |_| {});
+    let file = world.file("us", &[("us", 60), ("eu", 40)]);
+    world.nodes_mut("us")[2].stop();
+    for region in ["us", "eu"] {
+        world.apply(region, &file, &[]).text();
+    }
+    world.apply("us", REQUESTS, &[]).text();
+    world.nodes_mut("us")[2].restart();
+    assert_eq!(remaining(&outdated, &of("elastic", "acme")), 60);
+    outdated.wait_until_ready();
+    healthy.wait_until_ready();
+    wait_until("the healthy gate counts some keys", || {
+        healthy.metric("weir_partitions_owned") >= 100
+    });
+
+    world.nodes_mut("us")[2].kill();
+    let file = world.file("us", &[("us", 10), ("eu", 90)]);
+    world.apply("us", &file, &[]).text();
+    world.wait_until_settled();
+    let mut customers = 0..;
+    let mut is_allowed = |cost| {
+        let body = json!({ "action": "rate", "customer": format!("{}", customers.next().unwrap()), "cost": cost });
+        post(&outdated, "take", &body)
+            .unwrap()
+            .body
+            .contains("\"allowed\":true")
+    };
+    wait_until("the other gate serves it", || is_allowed(10));
+    assert!((0..40).all(|_| !is_allowed(11)));
+}
+
+fn parts_add_up(gates: &[Gate; 3]) {
+    for customer in 0..20 {
+        for (plan, whole) in [("", 7), ("tiny", 2)] {
+            let body =
+                json!({ "action": "quota", "customer": format!("{plan}{customer}"), "plan": plan });
+            assert_eq!(spend_all(gates, &body).iter().sum::<u64>(), whole, "{body}");
+        }
+    }
+    for action in ["rate", "elastic"] {
+        assert_eq!(spend_all(gates, &of(action, "acme")), [40, 35, 25]);
+    }
+    let shadow = r#"weir_request_limit_total{limit="shadow",verdict="would_refuse"}"#;
+    assert_eq!(gates[2].metric(shadow), 1);
+
+    // A quarter of 100 a day is one in 3,456 s.
+    let first = call(
+        &gates[2],
+        "take",
+        &json!({ "action": "rate", "customer": "first", "with_limits": true }),
+    );
+    assert_eq!(
+        first["limits"],
+        json!([{ "name": "rate", "size": 100, "remaining": 24, "reset_ms": 3_456_000 }])
+    );
+
+    let model = json!({ "action": "model", "hold": "1min" });
+    for (tokens, left) in [(10, 240), (100, 140)] {
+        let held = call(&gates[2], "take", &model);
+        call(
+            &gates[2],
+            "settle",
+            &json!({ "ticket": held["ticket"], "tokens": tokens }),
+        );
+        assert_eq!(remaining(&gates[2], &model), left);
+    }
+}
+
+fn headers_state_the_regions_remainder(world: &World, gates: &[Gate; 3]) {
+    let spend = |gate: &Gate, key: u32| {
+        let responses = Vec::from_iter(
+            (0..6).map(|_| http::get(gate.proxy, "/", &format!("x-key: {key}\r\n")).unwrap()),
+        );
+        let admitted = responses
+            .iter()
+            .filter(|response| response.status == 200)
+            .count();
+        let [first, .., last] = &responses[..] else {
+            unreachable!()
+        };
+        assert!(
+            first
+                .header("ratelimit")
+                .unwrap()
+                .contains(&format!(";r={};", admitted - 1)),
+            "{first}"
+        );
+        assert_eq!(first.header("ratelimit-policy"), Some("\"page\";q=7"));
+        assert!(
+            last.status == 429 && last.header("retry-after").is_some(),
+            "{last}"
+        );
+        admitted
+    };
+    let sum = |key| gates.iter().map(|gate| spend(gate, key)).sum::<usize>();
+    for key in 0..30 {
+        assert_eq!(sum(key), 7, "{key}");
+    }
+    world.weir("eu", &["limits", "reset", "page", "5"]).text();
+    assert_eq!(sum(5), 7);
+}
+
+fn replies_name_the_part(world: &World, eu: &Gate) {
+    world
+        .weir(
+            "us",
+            &[
+                "customer",
+                "set",
+                "vip",
+                "--limit",
+                "quota=1000 requests/month",
+            ],
+        )
+        .text();
+    wait_until("the override applies", || {
+        remaining(eu, &of("quota", "vip")) == 350
+    });
+    let explain = ["explain", "quota", "customer=vip", "--region", "eu"];
+    world
+        .weir("eu", &explain)
+        .expect(0, &["350 of this region's 350 left", "1000 worldwide"]);
+    let report = world
+        .weir(
+            "eu",
+            &["customer", "show", "vip", "--json", "--region", "eu"],
+        )
+        .json();
+    let limits = report["limits"].as_array().unwrap();
+    let quota = limits
+        .iter()
+        .find(|limit| limit["name"] == "quota")
+        .unwrap();
+    assert!(
+        quota["worldwide"] == true && quota["capacity"] == 1_000 && quota["part"] == 350,
+        "{quota}"
+    );
+}
+
+fn resets_reach_all_regions(world: &World, gates: &[Gate; 3]) {
+    assert_eq!(redis(&gates[1], "WEIR.RESET rate customer acme"), ":1");
+    assert_eq!(spend_all(gates, &of("rate", "acme")), [40, 35, 25]);
+
+    let body = of("quota", "3");
+    world.cut("ap");
+    let failure = post(&gates[0], "reset", &body).unwrap();
+    assert!(
+        failure.status == 503 && failure.body.contains("the region ap"),
+        "{failure}"
+    );
+    assert_eq!(remaining(&gates[2], &body), 0);
+    assert_eq!(spend(&gates[2], &of("rate", "cut-off")), 25);
+    world.heal("ap");
+    wait_until("the reset succeeds", || {
+        post(&gates[0], "reset", &body).unwrap().status == 200
+    });
+    assert_eq!(spend_all(gates, &body).iter().sum::<u64>(), 7);
+}
+
+fn portions_change(world: &World, gates: &[Gate; 3]) {
+    let file = world.file("us", &[("us", 65), ("eu", 10), ("ap", 25)]);
+    world.apply("us", &file, &[]).text();
+    wait_until("new windows have the new portions", || {
+        remainders(gates, &json!({ "action": "second" })) == [65, 10, 25]
+    });
+    let month = json!({ "action": "quota", "customer": "new", "plan": "large" });
+    assert_eq!(
+        spend_all(gates, &month),
+        [40, 35, 25],
+        "a running window keeps its parts"
+    );
+    for action in ["rate", "elastic"] {
+        assert_eq!(
+            remainders(gates, &of(action, "acme")),
+            [0; 3],
+            "the counters stay"
+        );
+        assert_eq!(
+            spend_all(gates, &of(action, "new")),
+            [40, 10, 25],
+            "new places count after two refills"
+        );
+    }
+}
+
+fn restarted_hosts_keep_to_the_portion(world: &mut World, gate: &mut Gate) {
+    let node = world.node_mut("eu");
+    node.stop();
+    gate.restart_without_waiting();
+    assert_eq!(spend(gate, &of("elastic", "without-node")), 10);
+
+    node.restart();
+    gate.wait_until_ready();
+    assert_eq!(remaining(gate, &of("rate", "new")), 0);
+
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    gate.process.kill();
+    fs::remove_file(gate.path("state/requests")).unwrap();
+    node.move_to(&silent.local_addr().unwrap().to_string());
+    gate.restart_without_waiting();
+    assert_eq!(spend(gate, &of("elastic", "without-zookeeper")), 10);
+
+    node.kill();
+    fs::remove_file(node.path("state/world.json")).unwrap();
+    node.restart();
+    wait_until("the host has no portion", || {
+        remaining(gate, &of("elastic", "without-record")) == 0
+    });
+}

@@ -1,0 +1,120 @@
+//! A region's part of a worldwide limit.
+//!
+//! The gate that makes a charge deals, so blocks, shares and headers see an ordinary, smaller limit. Its portion may be
+//! outdated, and its clock in another window. So the charge keeps the whole number, and the owner deals again
+//! by the portion that came with its lease (rule 25).
+
+use core::{
+    num::{NonZeroU32, NonZeroU64},
+    time::Duration,
+};
+
+use weir_bucket::mix;
+use weir_model::{
+    time::millis,
+    world::{Places, Portion, WorldSeed},
+};
+
+use crate::{
+    limit::{Charge, Limit, Sharing},
+    table::Table,
+    time::Time,
+    window::Period,
+};
+
+/// The number of periods for which the part of a rate is stated, so that 35 % of 5/s become 6,300/h. It is the same
+/// for all portions, since each period has its own counter.
+const PERIODS: NonZeroU32 = NonZeroU32::new(3_600).expect("it is not zero");
+
+impl Charge {
+    /// Returns the charge of a worldwide limit with this region's part in place of the whole numbers, at the wall time
+    /// `unix`. Outside a world there is no portion, and the numbers stay.
+    #[must_use]
+    pub fn dealt(mut self, portion: Option<&Portion>, unix: Duration) -> Self {
+        let whole = self.limit.size();
+        let seed_check = portion.map_or(0, |portion| check_of(portion.seed));
+        self.sharing = Sharing::World { whole, seed_check };
+        if let Some(portion) = portion {
+            let places = places_at(portion, self.limit, unix);
+            self.limit = reduced(
+                stretched(self.limit),
+                places.deal(whole, self.key.unscoped_hash()),
+            );
+        }
+        self
+    }
+}
+
+/// Lowers a charge to the part that the owner's portion gives to its counter in `table`. Returns false if
+/// its key was made with another seed, and so is a second counter for the same client.
+#[cold]
+pub(crate) fn confine(charge: &mut Charge, portion: &Portion, table: &Table, now: Time) -> bool {
+    let Sharing::World { whole, seed_check } = charge.sharing else {
+        return true;
+    };
+    let mut unix = now.unix;
+    if charge.limit.is_window() {
+        // An earlier owner with a faster clock may have moved the counter to the next window.
+        let end = unix.saturating_add(table.read(charge.with_hits(0), now).reset);
+        unix = end.saturating_sub(Duration::from_secs(1));
+    }
+    let part = places_at(portion, charge.limit, unix).deal(whole, charge.key.unscoped_hash());
+    charge.limit = reduced(charge.limit, part);
+    seed_check == check_of(portion.seed)
+}
+
+/// Returns a number by which gates compare their seeds. It is never 0.
+const fn check_of(WorldSeed([high, low]): WorldSeed) -> u16 {
+    mix(mix(high) ^ low) as u16 | 1
+}
+
+/// Returns the places that count for a limit, or for any part of it: all parts of a bucket fill in the same time.
+fn places_at(portion: &Portion, limit: Limit, unix: Duration) -> Places {
+    if let Some(period) = limit.window() {
+        return places_of_window(portion, period, unix.as_secs());
+    }
+    let fill = limit.refill_time(limit.capacity()).unwrap_or_default();
+    portion.for_bucket(millis(fill).saturating_add(1), millis(unix))
+}
+
+fn places_of_window(portion: &Portion, period: Period, unix_s: u64) -> Places {
+    let start_ms = period.around(unix_s).0.saturating_mul(1_000);
+    let places = portion.for_window(start_ms);
+    if period
+        .boundaries
+        .is_none_or(|known| known.seconds()[0] <= unix_s)
+    {
+        return places;
+    }
+    // The window precedes those that the charge names, so it may have begun at any later time.
+    let later = portion.spans.iter().filter(|span| span.from_ms > start_ms);
+    later.fold(places, |places, span| places & span.places)
+}
+
+/// Returns the same rate for [`PERIODS`] periods. One with too many tokens for that is precise enough as it is.
+fn stretched(mut limit: Limit) -> Limit {
+    if let Limit::Bucket {
+        seconds, tokens, ..
+    } = &mut limit
+        && let Some(more) = tokens.checked_mul(PERIODS)
+        && let Some(longer) = seconds.checked_mul(NonZeroU64::from(PERIODS))
+    {
+        (*tokens, *seconds) = (more, longer);
+    }
+    limit
+}
+
+/// Returns a limit with at most `part` tokens. The rate of a bucket falls in proportion, and is rounded down.
+fn reduced(mut limit: Limit, part: u32) -> Limit {
+    match &mut limit {
+        Limit::Window { quota, .. } | Limit::Quota { quota, .. } => *quota = part.min(*quota),
+        Limit::Bucket { tokens, burst, .. } if part < *burst => {
+            // A bucket without tokens gets the rate of one, so that its refusals name the time of a whole refill.
+            let slower = u64::from(tokens.get()) * u64::from(part.max(1)) / u64::from(*burst);
+            (*tokens, *burst) = NonZeroU32::new(slower as u32)
+                .map_or((NonZeroU32::MIN, 0), |slower| (slower, part));
+        }
+        Limit::Bucket { .. } | Limit::Slots { .. } => {}
+    }
+    limit
+}
