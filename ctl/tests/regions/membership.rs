@@ -47,6 +47,10 @@ fn a_fleet_joins_only_by_its_own_operator() {
     Ran::of(plain.weir(&["apply"]).arg(plain.path("regions.toml")))
         .fails_with("`[grpc] tls` is off");
 
+    world
+        .apply("us", &file, &["--powered-off", "us"])
+        .fails_with("no region of a world with us responds");
+
     // The first file may be corrected until another region has joined.
     world.apply("us", &pair, &[]).text();
     world
@@ -110,6 +114,10 @@ fn portions_change_and_a_region_leaves() {
     });
     world.wait_until_settled();
 
+    let misspelt = shifted.replace("\"ap\"", "\"pa\"");
+    world
+        .apply("ap", &misspelt, &["--force"])
+        .fails_with("does not name this fleet");
     let pair = world.file("us", &[("us", 50), ("eu", 50)]);
     world
         .apply("ap", &pair, &[])
@@ -158,6 +166,11 @@ fn lost_regions_are_replaced_only_when_powered_off() {
     world
         .apply("ap", &moved, &["--powered-off", "us"])
         .fails_with("in that new source");
+    world.cut("ap");
+    world
+        .apply("eu", &moved, &["--powered-off", "us"])
+        .expect(1, &["ap is unreachable", "--force"]);
+    world.heal("ap");
     world
         .apply("eu", &moved, &["--powered-off", "us"])
         .expect(0, &["from us to eu"]);
@@ -169,4 +182,14 @@ fn lost_regions_are_replaced_only_when_powered_off() {
     world.apply("ap", &file, &[]).expect(0, &["from eu to us"]);
     world.wait_until_settled();
     world.apply("eu", &limits(6_000), &[]).text();
+
+    // A source that has left by itself returns with the changes that it has made meanwhile.
+    world
+        .apply("us", &file, &["--force", "--leave"])
+        .expect(0, &["may still count on us"]);
+    world.apply("us", &limits(4_000), &[]).text();
+    world.apply("us", &file, &["--force"]).text();
+    wait_until("all regions are current", || {
+        world.weir("ap", &["status"]).code == Some(0)
+    });
 }

@@ -100,7 +100,7 @@ pub(super) fn advice(copy: &LocalCopy) -> String {
         ),
     };
     format!(
-        "worldwide limits admit nothing in this fleet {until}. In a copy for tests, apply a regions file without \
-         {name} with --force"
+        "worldwide limits admit nothing in this fleet {until}. Worldwide quotas then have no tokens until their next \
+         window. In a copy for tests, run `weir apply regions.toml --force --leave`"
     )
 }

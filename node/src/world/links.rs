@@ -13,15 +13,15 @@ use tokio::{
 use tonic::{Status, transport::Channel};
 use tracing::{debug, info, warn};
 use weir_coord_core::world::RegionState;
-use weir_model::world::{Region, WorldNews};
+use weir_model::world::{Places, Region, WorldNews};
 use weir_proto::regions::v1;
 
 use super::{Contact, LinkError, World};
 
 /// Time after an exchange for which a connection is used without another one.
 const CONNECTION_TRUST: Duration = Duration::from_secs(1);
-/// Time for which an exchange waits until ZooKeeper has the news. The next one repeats them.
-const STORE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time for which an exchange waits until ZooKeeper has the news. A slower write goes on by itself.
+const STORE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The links, by the name of the region.
 #[derive(Debug, Default)]
@@ -135,6 +135,7 @@ impl World {
             world: Some((_, news)),
             ..
         }) = &result
+            && has_had_places(state)
         {
             self.receive(news).await;
         }
@@ -143,14 +144,17 @@ impl World {
 
     /// Stores the news of another region.
     pub(crate) async fn receive(&self, news: &WorldNews) {
-        let stored = timeout(
-            STORE_TIMEOUT,
-            self.advance(|state, now_ms| state.receive(news, now_ms)),
-        )
-        .await;
-        if !matches!(stored, Ok(Ok(()))) {
-            debug!(?stored, "could not store the news of another region");
-        }
+        let world = self.clone();
+        let news = news.clone();
+        let stored = tokio::spawn(async move {
+            if let Err(error) = world
+                .advance(|state, now_ms| state.receive(&news, now_ms))
+                .await
+            {
+                debug!(%error, "could not store the news of another region");
+            }
+        });
+        let _ = timeout(STORE_TIMEOUT, stored).await;
     }
 
     fn open_contact(&self, region: &Region) -> Option<(Contact, Instant)> {
@@ -236,4 +240,14 @@ fn check_identity(
              apply the regions file with `--powered-off {name}`"
         )),
     })
+}
+
+/// Returns false for a fleet that has joined late, or has its record from a backup. It takes news only from the regions
+/// that call it. So a second fleet from the same backup, to which no `nodes` lead, never gets the portion.
+pub(super) fn has_had_places(state: &RegionState) -> bool {
+    state
+        .portion()
+        .spans
+        .iter()
+        .any(|span| span.places != Places::NONE)
 }

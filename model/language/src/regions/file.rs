@@ -161,7 +161,7 @@ fn check_count(root: &Table<'_>, tables: &[Table<'_>]) -> bool {
         None if found >= MIN_REGIONS => return true,
         None => (
             tables.first().unwrap_or(root),
-            "write one for each fleet; a single fleet needs no regions file",
+            "write one for each fleet; a single fleet needs no regions file, and leaves its world by applying the former one with `--force --leave`",
         ),
     };
     place.error(

@@ -57,7 +57,7 @@ impl<'a> Application<'a> {
     pub(super) async fn run(self) -> Applied {
         let name = self.world.name();
         let stored = self.world.store().latest().await.map_err(status)?;
-        if self.file.region(name).is_none() {
+        if self.request.leave || self.file.region(name).is_none() {
             return self.leave(stored.state.as_ref()).await;
         }
         if !self.world.security().is_authenticated() {
@@ -120,18 +120,54 @@ impl<'a> Application<'a> {
         region: &str,
         replaced: &[String],
     ) -> Result<Option<String>, Status> {
+        if replaced.is_empty() {
+            return Ok(None);
+        }
+        let source = &self.file.source;
         let loss = format!(
-            "{region} has other data than the source {}, which replaces them: {}",
-            self.file.source,
+            "{region} has other data than the source {source}, which replaces them: {}",
             replaced.join(", ")
         );
-        match replaced {
-            [] => Ok(None),
-            _ if self.request.force => Ok(Some(loss)),
-            _ if self.request.dry_run => Ok(Some(format!("{loss}; that needs --force"))),
-            _ => Err(Status::failed_precondition(format!(
-                "{loss}; nothing was changed. Bring them to {} first, or apply with --force",
-                self.file.source
+        self.forced(loss, &format!("Bring them to {source} first"))
+            .map(Some)
+    }
+
+    /// Does the same for a region that has followed another source. It may lack an API key because it has received the
+    /// revocation, which the next source has missed.
+    pub(super) fn check_next_source(
+        &self,
+        region: &str,
+        replaced: &[String],
+        added: &[String],
+    ) -> Result<Option<String>, Status> {
+        if added.is_empty() || !replaced.is_empty() {
+            return self.check_losses(region, replaced);
+        }
+        let risk = format!(
+            "{} has {} that {region} lacks, so it may have missed a revocation, which would be undone",
+            self.file.source,
+            added.join(", ")
+        );
+        self.forced(risk, "Choose a source that is current")
+            .map(Some)
+    }
+
+    /// Does the same for a region whose data cannot be compared with those of the next source.
+    pub(super) fn check_unreached(&self, region: &str) -> Result<String, Status> {
+        let risk = format!(
+            "{region} is unreachable, and may have later data, which those of {} will replace",
+            self.file.source
+        );
+        self.forced(risk, "Wait for it")
+    }
+
+    /// Returns a risk as a warning if the operator accepts it, and else as an error.
+    fn forced(&self, risk: String, remedy: &str) -> Result<String, Status> {
+        match (self.request.force, self.request.dry_run) {
+            (true, _) => Ok(risk),
+            (false, true) => Ok(format!("{risk}; that needs --force")),
+            (false, false) => Err(Status::failed_precondition(format!(
+                "{risk}; nothing was changed. {remedy}, or apply with --force"
             ))),
         }
     }

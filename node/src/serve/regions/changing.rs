@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// The results of reaching the other regions, by name.
-type Contacts = BTreeMap<String, Result<Contact, LinkError>>;
+pub(super) type Contacts = BTreeMap<String, Result<Contact, LinkError>>;
 
 impl Application<'_> {
     /// Changes the record here, or passes the file to the source.
@@ -184,19 +184,38 @@ impl Application<'_> {
                 "{source} has to join before it becomes the source"
             )));
         }
-        if let Some(contact) = contacts.get(source) {
-            let contact = contact.as_ref().map_err(|error| error.status(source))?;
-            let found = differences(self.copy, contact.channel.clone()).await?;
-            return self
-                .check_losses(self.world.name(), &found.replaced_here)
-                .map(Vec::from_iter);
-        }
+        let Some(contact) = contacts.get(source) else {
+            return self.check_as_next_source(record, contacts).await;
+        };
+        let contact = contact.as_ref().map_err(|error| error.status(source))?;
+        let found = differences(self.copy, contact.channel.clone()).await?;
+        self.check_next_source(
+            self.world.name(),
+            &found.replaced_here,
+            &found.replaced_there,
+        )
+        .map(Vec::from_iter)
+    }
+
+    /// Compares the data of this fleet, which takes the place of a lost source, with those of each other region.
+    pub(super) async fn check_as_next_source(
+        &self,
+        record: &WorldRecord,
+        contacts: &Contacts,
+    ) -> Result<Vec<String>, Status> {
         let mut warnings = Vec::new();
-        for region in &record.regions {
-            if let Some(Ok(contact)) = contacts.get(&region.name) {
-                let found = differences(self.copy, contact.channel.clone()).await?;
-                warnings.extend(self.check_losses(&region.name, &found.replaced_there)?);
-            }
+        let is_other = |region: &&Region| region.fleet.is_some_and(|fleet| fleet != self.fleet);
+        for Region { name, .. } in record.regions.iter().filter(is_other) {
+            let Some(Ok(contact)) = contacts.get(name) else {
+                warnings.push(self.check_unreached(name)?);
+                continue;
+            };
+            let found = differences(self.copy, contact.channel.clone()).await?;
+            warnings.extend(self.check_next_source(
+                name,
+                &found.replaced_there,
+                &found.replaced_here,
+            )?);
         }
         Ok(warnings)
     }

@@ -9,6 +9,7 @@ use weir_coord_core::{
 };
 use weir_model::{
     FleetId,
+    names::join_names,
     world::{MAX_REGIONS, RegionsFile, WORLD_LEVEL, WorldNews, WorldRecord, WorldSeed},
 };
 use weir_proto::regions::{
@@ -22,7 +23,7 @@ use super::{
         Application, Applied, conflict, late_portion, latest_state, malformed, parse,
         still_running, store_record,
     },
-    changing::list_changes,
+    changing::{Contacts, list_changes},
 };
 use crate::{
     replication::differences,
@@ -36,26 +37,41 @@ impl Application<'_> {
     pub(super) async fn found(&self) -> Applied {
         let name = self.world.name();
         let mut warnings = self.check_fleet().await?;
-        let members = self.find_members().await;
-        let news = members
-            .iter()
-            .filter_map(|(_, contact)| Some(&contact.world.as_ref()?.1));
-        if let Some(newest) = news.max_by_key(|news| news.record.position()) {
-            let record = admitted(
+        let contacts = self.find_members().await;
+        let records = contacts
+            .values()
+            .flatten()
+            .filter_map(|contact| Some(&contact.world.as_ref()?.1.record));
+        if let Some(newest) = records.max_by_key(|record| record.position()) {
+            let mut record = admitted(
                 self.world,
-                &newest.record,
+                newest,
                 &self.file,
                 name,
                 self.fleet,
                 self.is_powered_off(name),
             )
             .await?;
-            for (region, contact) in &members {
-                let found = differences(self.copy, contact.channel.clone()).await?;
-                warnings.extend(self.check_losses(region, &found.replaced_there)?);
-            }
+            // Even the same fleet has lost the numbers of its editions with its record.
+            record.era = newest.era + 1;
+            warnings.extend(self.check_as_next_source(&record, &contacts).await?);
             return self.enter(record.into(), warnings).await;
         }
+        if self.is_powered_off(name) {
+            return Err(Status::failed_precondition(format!(
+                "no region of a world with {name} responds; check their `nodes` and `management`, or leave out --powered-off to \
+                 begin a new world"
+            )));
+        }
+        let silent = contacts
+            .iter()
+            .filter(|(_, contact)| matches!(contact, Err(LinkError::Down(_))));
+        warnings.extend(join_names(silent.map(|(region, _)| region)).map(|regions| {
+            format!(
+                "a new world begins, without a response from {regions}. If this fleet is to replace the source of an existing \
+                 one, apply the file again with `--powered-off {name}`"
+            )
+        }));
         let seed = random_number()
             .map_err(|error| Status::internal(format!("no random numbers: {error}")))?;
         let seed = WorldSeed([seed as u64, (seed >> u64::BITS) as u64]);
@@ -64,8 +80,8 @@ impl Application<'_> {
         self.enter(record.into(), warnings).await
     }
 
-    /// Returns the other regions of the file that respond, and belong to a world with a region of this fleet's name.
-    async fn find_members(&self) -> Vec<(String, Contact)> {
+    /// Looks for the other regions of the file in a world that has a region of this fleet's name.
+    async fn find_members(&self) -> Contacts {
         let mut attempts = JoinSet::new();
         for entry in self
             .file
@@ -76,16 +92,25 @@ impl Application<'_> {
         {
             let world = self.world.clone();
             attempts.spawn(async move {
-                let contact = world
-                    .dial(&entry.name, &entry.nodes, |_| Ok(()))
-                    .await
-                    .ok()?;
-                let (fleet, WorldNews { record, .. }) = contact.world.as_ref()?;
-                record.region_of(*fleet).and(record.region(world.name()))?;
-                Some((entry.name, contact))
+                let is_member = |(fleet, news): &(FleetId, WorldNews)| {
+                    news.record
+                        .region_of(*fleet)
+                        .and(news.record.region(world.name()))
+                        .is_some()
+                };
+                let check = |contact: &Contact| {
+                    contact
+                        .world
+                        .as_ref()
+                        .is_some_and(is_member)
+                        .then_some(())
+                        .ok_or(LinkError::NotJoined)
+                };
+                let contact = world.dial(&entry.name, &entry.nodes, check).await;
+                (entry.name, contact)
             });
         }
-        attempts.join_all().await.into_iter().flatten().collect()
+        attempts.join_all().await.into_iter().collect()
     }
 
     /// Asks the source to admit this fleet.

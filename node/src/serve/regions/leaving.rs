@@ -1,6 +1,6 @@
-//! A regions file that does not name this fleet. With `--force`, the fleet drops its record.
+//! The way out of a world: with `--force`, a fleet that the regions file does not name drops its record.
 
-use tonic::{Code, Status};
+use tonic::Status;
 use weir_coord_core::world::RegionState;
 use weir_model::world::WorldNews;
 use weir_proto::regions::v1;
@@ -9,26 +9,26 @@ use super::application::{Application, Applied};
 use crate::requests::status;
 
 impl Application<'_> {
-    /// Leaves the world in order if that can be reached, and else without it.
+    /// Drops the record. Without `--leave`, a region first has to be removed, so that it lowers its portion by rule 25.
     pub(super) async fn leave(&self, state: Option<&RegionState>) -> Applied {
         let name = self.world.name();
-        let Some(state) = state.filter(|_| self.request.force) else {
-            return Err(self.unnamed(state));
-        };
         let mut reply = v1::ApplyRegionsReply::default();
-        let source = state.record().region(&self.file.source);
-        if state.own().is_some() && source.is_some_and(|source| source.fleet.is_some()) {
-            match self.change(state).await {
-                Ok(changed) => reply = changed,
-                Err(error) if error.code() == Code::Unavailable => {}
-                Err(error) => return Err(error),
+        let state = match state {
+            None if self.request.leave => return Ok(reply),
+            Some(state) if self.request.leave || self.request.force && state.own().is_none() => {
+                state
             }
-        }
+            Some(state) if self.request.force && self.adds_no_region(state) => {
+                reply = self.change(state).await?;
+                state
+            }
+            _ => return Err(self.unnamed(state)),
+        };
         if !self.request.dry_run {
             self.wait_for_confirmations(reply.serial).await;
             if !self.is_released(state).await {
                 reply.warnings.push(format!(
-                    "the other regions may still count on {name}; apply a regions file there with `--powered-off {name}`"
+                    "the other regions may still count on {name}; if their world goes on, apply a regions file there with `--powered-off {name}`"
                 ));
             }
             self.world.store().change(|_| None).await.map_err(status)?;
@@ -41,6 +41,14 @@ impl Application<'_> {
              other regions admit"
         ));
         Ok(v1::ApplyRegionsReply { serial: 0, ..reply })
+    }
+
+    /// Returns false for the file of another world, and for one in which this fleet's name is misspelt.
+    fn adds_no_region(&self, state: &RegionState) -> bool {
+        self.file
+            .regions
+            .iter()
+            .all(|entry| state.record().region(&entry.name).is_some())
     }
 
     /// Returns true if another region has a record without this fleet, and does not wait for its confirmation.
@@ -61,7 +69,9 @@ impl Application<'_> {
     fn unnamed(&self, state: Option<&RegionState>) -> Status {
         let advice = match state.map(RegionState::own) {
             None => "the `name` of a region is the `fleet` of its node files",
-            Some(Some(_)) => "to remove this region, apply the file in another one",
+            Some(Some(_)) => {
+                "to remove this region, apply the file in another one, or use `--force --leave` if none can be reached any more"
+            }
             Some(None) => {
                 "it has no portion now. With --force it leaves for good, and admits the whole of each worldwide limit"
             }
