@@ -19,6 +19,17 @@ forgetAfter: 1h
 # The fleet's name in ZooKeeper.
 fleet: edge
 
+# With a regions file, the fleet is the region of that name in a world. That needs [grpc.tls] in `node.extraConfig`.
+regions:
+  # `--set-file regions.file=regions.toml`. Only the source's release applies its later versions, `limits` and `requests`.
+  file: ""
+  # The prefixes of the other regions' hosts and load balancers. No limit or ban applies to their traffic on port 7946.
+  from: []
+  # The Service `weir-region`, a load balancer for port 7946 that admits only those prefixes.
+  service:
+    enabled: false
+    annotations: {}
+
 image:
   repository: weir
   # The default is the chart's version.

@@ -816,3 +816,37 @@ tests:
               summary: "eu: the gate on a has lost usage records"
               description: "Invoices will lack these requests."
               runbook: "docs/runbook.md#usage-is-not-recorded"
+
+  - name: "WeirRegionUnreachable, also across a change of the leader"
+    interval: 10s
+    input_series:
+      - { series: 'weir_region_up{fleet="eu",instance="a",region="ap"}', values: "1x5 0x3 stale" }
+      - { series: 'weir_region_up{fleet="eu",instance="b",region="ap"}', values: "_x10 0x35 1x20" }
+    alert_rule_test:
+      - { eval_time: 1m30s, alertname: WeirRegionUnreachable, exp_alerts: [] }
+      - { eval_time: 9m, alertname: WeirRegionUnreachable, exp_alerts: [] }
+      - eval_time: 2m30s
+        alertname: WeirRegionUnreachable
+        exp_alerts:
+          - exp_labels: { severity: ticket, fleet: eu, region: ap }
+            exp_annotations:
+              summary: "eu: the region ap is unreachable"
+              description: "Each side goes on with its portion. Documents, API keys and bans do not pass between them."
+              runbook: "docs/runbook.md#a-region-is-unreachable-or-differs"
+
+  - name: "WeirRegionDocumentsDiffer, also across a change of the leader"
+    interval: 10s
+    input_series:
+      - { series: 'weir_region_documents_current{fleet="eu",instance="a"}', values: "1x5 0x3 stale" }
+      - { series: 'weir_region_documents_current{fleet="eu",instance="b"}', values: "_x10 0x35 1x20" }
+    alert_rule_test:
+      - { eval_time: 5m30s, alertname: WeirRegionDocumentsDiffer, exp_alerts: [] }
+      - { eval_time: 9m, alertname: WeirRegionDocumentsDiffer, exp_alerts: [] }
+      - eval_time: 6m30s
+        alertname: WeirRegionDocumentsDiffer
+        exp_alerts:
+          - exp_labels: { severity: ticket, fleet: eu }
+            exp_annotations:
+              summary: "eu: this region's documents differ from the source's"
+              description: "It enforces other limits than the rest of the world, or accepts other API keys."
+              runbook: "docs/runbook.md#a-region-is-unreachable-or-differs"

@@ -303,3 +303,19 @@ groups:
           summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}the gate on {{ $labels.instance }} has lost usage records"
           description: "Invoices will lack these requests."
           runbook: "docs/runbook.md#usage-is-not-recorded"
+      - alert: WeirRegionUnreachable
+        expr: min by (fleet, region) (weir_region_up) == 0
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}the region {{ $labels.region }} is unreachable"
+          description: "Each side goes on with its portion. Documents, API keys and bans do not pass between them."
+          runbook: "docs/runbook.md#a-region-is-unreachable-or-differs"
+      - alert: WeirRegionDocumentsDiffer
+        expr: min by (fleet) (weir_region_documents_current) == 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}this region's documents differ from the source's"
+          description: "It enforces other limits than the rest of the world, or accepts other API keys."
+          runbook: "docs/runbook.md#a-region-is-unreachable-or-differs"

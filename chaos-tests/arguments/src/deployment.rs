@@ -69,6 +69,9 @@ pub struct KubernetesTest {
     /// Test only the rate limit service behind Envoy, while its pods are killed, scaled and replaced
     #[arg(long)]
     pub ratelimit: bool,
+    /// Test only two regions that the chart installs
+    #[arg(long, conflicts_with = "ratelimit")]
+    pub regions: bool,
     /// The options of every test with images.
     #[command(flatten)]
     pub common: ContainerTest,

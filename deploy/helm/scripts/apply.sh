@@ -26,12 +26,33 @@ apply() {
     fi
 }
 
-for file in *.toml; do
-    until output=$(apply "$file" 2>&1); do
+apply_regions() {
+    local differences
+    differences=$(weir diff --json "$1") || return
+    if [[ $differences == *'"changes":[]'* ]]; then
+        echo "$1: the file is in force"
+    elif [[ $differences == *'the source changes'* ]]; then
+        # These values may be older than a failover, and their documents too.
+        echo "$1: the world has another source, so nothing was applied. Update regions.file, or move the source with weir apply"
+        return 1
+    elif [[ $mode == missing && ! $differences =~ ('joins'|'becomes the source of')' the world' ]]; then
+        echo "$1: the world's other file stays in force"
+    else
+        weir apply "$1"
+    fi
+}
+
+# A source that has no regions file yet refuses other regions only until it has one.
+is_refusal() {
+    [[ $1 == *'nothing was applied'* || $1 == *'the daemon refused'* && $1 != *'belongs to no world'* ]]
+}
+
+repeat() {
+    until output=$("$@" 2>&1); do
         if [[ $output != "$printed" ]]; then
             echo "$output"
             printed=$output
-        elif [[ $output == *'nothing was applied'* || $output == *'the daemon refused'* ]]; then
+        elif is_refusal "$output"; then
             # A refusal that is repeated concerns the file.
             exit 2
         fi
@@ -39,4 +60,11 @@ for file in *.toml; do
         sleep 1
     done
     echo "$output"
+}
+
+# The regions file comes first, or the fleet would have the whole of each worldwide limit for a while.
+[[ ! -e regions ]] || repeat apply_regions regions
+shopt -s nullglob
+for file in *.toml; do
+    repeat apply "$file"
 done

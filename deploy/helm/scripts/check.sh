@@ -7,7 +7,7 @@ fail() {
     exit 1
 }
 
-for file in limits requests limits-with-forgetAfter; do
+for file in regions limits requests limits-with-forgetAfter; do
     [[ -s $file ]] || continue
     report=$(weir check $file) || fail "$report"
     kind=limits

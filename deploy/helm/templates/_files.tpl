@@ -18,6 +18,9 @@ management = [
 {{- range $key, $value := . }}{{ $pairs = prepend $pairs (printf "%s = %s" $key (toJson $value)) }}{{ end }}
     { {{ join ", " $pairs }} },
 {{- end }}
+{{- with (.Values.regions).from }}
+    { ports = [7946], from = {{ toJson . }} },
+{{- end }}
 ]
 {{- end }}
 [zookeeper]
@@ -126,8 +129,11 @@ listen = "{{ ternary "[::]" "127.0.0.1" .Values.exposeMonitoring }}:9601"
 {{- if contains "\x00" $text }}{{ fail (printf "%s: the file seems to be UTF-16; save it as UTF-8" $key) }}{{ end }}
 {{- end }}
 {{- $files := dict }}
+{{- with (.Values.regions).file }}{{ $_ := set $files "regions" . }}{{ end }}
+{{- if not (include "weir.followsSource" .) }}
 {{- if .Values.limits }}{{ $_ := set $files "limits.toml" (include "weir.limitsFile" .) }}{{ end }}
 {{- if and .Values.gate.enabled .Values.requests }}{{ $_ := set $files "requests.toml" .Values.requests }}{{ end }}
+{{- end }}
 {{- with $files }}{{ toYaml . }}{{ end }}
 {{- end }}
 

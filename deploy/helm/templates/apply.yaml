@@ -1,7 +1,7 @@
 {{- /*
 Applies the files in the values. Pods are not ready without them, and with `--wait` Helm runs a hook only after all
 pods are ready. So an ordinary Job gives the fleet the documents that it lacks, and a hook applies changes and
-reports the result.
+reports the result. A region other than the source only joins, so that its older values cannot undo a change of the world.
 */}}
 {{- $documents := include "weir.documents" . }}
 {{- if $documents }}
@@ -39,7 +39,7 @@ spec:
           # `weir history` shows this author.
           env: [{ name: USER, value: helm }]
           workingDir: /values
-          command: [bash, -c, {{ $.Files.Get "scripts/apply.sh" | toJson }}, apply, {{ $mode }}]
+          command: [bash, -c, {{ $.Files.Get "scripts/apply.sh" | toJson }}, apply, {{ if include "weir.followsSource" $ }}missing{{ else }}{{ $mode }}{{ end }}]
           securityContext: {{- include "weir.unprivileged" 999 | nindent 12 }}
             seLinuxOptions: { type: spc_t }
           volumeMounts:

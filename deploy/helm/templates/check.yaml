@@ -15,6 +15,7 @@ data:
   {{- /* The limits are also there as the user wrote them, so that errors have the right line numbers. */}}
   {{- dict "limits" .Values.limits "requests" .Values.requests | toYaml | nindent 2 }}
   {{- if .Values.limits }}{{ dict "limits-with-forgetAfter" (include "weir.limitsFile" .) | toYaml | nindent 2 }}{{ end }}
+  {{- with (.Values.regions).file }}{{ dict "regions" . | toYaml | nindent 2 }}{{ end }}
   {{- include "weir.hostFiles" . | nindent 2 }}
   {{- if $apiSecret }}
   token: This text stands in for the Secret that the chart makes after the check.

@@ -65,7 +65,9 @@ const MANIFESTS: [Manifest; 5] = [
 ];
 
 /// Values that the chart must refuse, each with the key that the error must name.
-const WRONG_VALUES: [(&str, &str); 12] = [
+const WRONG_VALUES: [(&str, &str); 14] = [
+    ("regions.force=true", "force"),
+    ("regions.from={eu.example.net}", "from"),
     ("gates.enabled=true", "gates"),
     ("gate.port=80", "port"),
     ("gate.redirectPort=0", "redirectPort"),
@@ -81,7 +83,17 @@ const WRONG_VALUES: [(&str, &str); 12] = [
 ];
 
 /// Values that contradict others, each with the explanation that the error must have.
-const CONFLICTS: [(&str, &str); 6] = [
+const CONFLICTS: [(&str, &str); 10] = [
+    ("regions.file=name = 'edge'", "add [grpc.tls]"),
+    ("regions.service.enabled=true", "add [grpc.tls]"),
+    (
+        "node.extraConfig=[grpc.tls],regions.file=name = 'edge-2'",
+        "it has no region \"edge\"",
+    ),
+    (
+        "node.extraConfig=[grpc.tls],regions.service.enabled=true",
+        "set regions.from",
+    ),
     ("gate.redirect=true", "set gate.tlsSecret"),
     (
         "gate.trustedHeaders={remote-user}",
@@ -137,6 +149,13 @@ const RENDERINGS: &[(&str, &[&str])] = &[
     (
         "gate.maxConnections=5000,gate.maxBuffered=128 MB",
         &["[client]\n    max_connections = 5000\n    max_buffered    = \"128 MB\"\n"],
+    ),
+    (
+        "node.extraConfig=[grpc.tls],regions.service.enabled=true,regions.from={192.0.2.0/24}",
+        &[
+            "{ ports = [7946], from = [\"192.0.2.0/24\"] },",
+            "loadBalancerSourceRanges: [\"192.0.2.0/24\"]",
+        ],
     ),
     ("gate.port=9602", &["containerPort: 9602"]),
     (
@@ -203,8 +222,10 @@ pub(crate) fn tally() -> Result<Tally> {
     }
     let linted = shell::output(helm()?.args(["lint", "--strict", CHART])).map(drop);
     // With `--reuse-values`, an upgrade lacks the values that the installed chart did not have.
-    let upgraded =
-        shell::output(&mut template("ratelimit.persistence=null,gate.api=null")?).map(drop);
+    let upgraded = shell::output(&mut template(
+        "ratelimit.persistence=null,gate.api=null,regions=null",
+    )?)
+    .map(drop);
     let manifests = MANIFESTS.iter().map(Manifest::check);
     let refusals = WRONG_VALUES
         .iter()
@@ -220,14 +241,20 @@ pub(crate) fn tally() -> Result<Tally> {
         .iter()
         .map(|(values, parts)| check_rendering(values, parts));
     let mut tally = Tally::default();
-    for result in [linted, upgraded, check_api(), check_leftovers()]
-        .into_iter()
-        .chain(manifests)
-        .chain(refusals)
-        .chain(tables)
-        .chain(conflicts)
-        .chain(modes)
-        .chain(renderings)
+    for result in [
+        linted,
+        upgraded,
+        check_api(),
+        check_regions(),
+        check_leftovers(),
+    ]
+    .into_iter()
+    .chain(manifests)
+    .chain(refusals)
+    .chain(tables)
+    .chain(conflicts)
+    .chain(modes)
+    .chain(renderings)
     {
         tally += result.map_or_else(|error| Tally::of_error(&error), |()| Tally::of(true));
     }
@@ -341,6 +368,24 @@ fn check_api() -> Result<()> {
         ensure!(
             objects.contains("kind: Secret\nmetadata:\n  name: weir-api\n") == existing.is_empty(),
             "with {values}, the chart makes the wrong Secrets"
+        );
+    }
+    Ok(())
+}
+
+/// Checks that only the source's release changes the files of a world.
+fn check_regions() -> Result<()> {
+    for (source, is_source) in [
+        ("\u{feff}source = 'edge'", true),
+        ("# source = 'edge'\nsource = 'edge-2'", false),
+    ] {
+        let values = format!("node.extraConfig=[grpc.tls],regions.file={source}\nname = 'edge'");
+        let objects = shell::output(template(&values)?.arg("--show-only=templates/apply.yaml"))?;
+        let found = ["  regions: ", "  limits.toml: ", "apply, changed]"]
+            .map(|part| objects.contains(part));
+        ensure!(
+            found == [true, is_source, is_source],
+            "with {values:?}, the chart applies the wrong files"
         );
     }
     Ok(())

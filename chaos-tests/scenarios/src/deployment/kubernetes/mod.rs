@@ -2,10 +2,12 @@
 
 mod customers;
 mod ratelimit;
+mod regions;
 
-use std::{net::SocketAddr, os::unix::fs::symlink, path::Path, time::Instant};
+use std::{net::SocketAddr, os::unix::fs::symlink, time::Instant};
 
 use anyhow::{Context as _, Result};
+use weir_chaos_arguments::deployment::KubernetesTest;
 
 use super::{
     docker,
@@ -30,14 +32,12 @@ const PINGS: (f64, f64) = (100.0, 30.0);
 const FOUR_CALLS: &str =
     "domain: test\ndescriptors: [{key: k, rate_limit: {unit: year, requests_per_unit: 4}}]\n";
 
-/// Runs the test, or only its part about the rate limit service. A missed bar is a finding, not an error.
-pub(crate) fn test(
-    files: &Path,
-    is_ratelimit_only: bool,
-    findings: &mut Vec<Finding>,
-) -> Result<()> {
+/// Runs the test, or only one of its parts. A missed bar is a finding, not an error.
+pub(crate) fn test(options: &KubernetesTest, findings: &mut Vec<Finding>) -> Result<()> {
     let script = [docker::SCRIPT, include_str!("cluster.sh")].concat();
-    let sandbox = progress::step("cluster", || Sandbox::start(files, "kubernetes", &script))?;
+    let sandbox = progress::step("cluster", || {
+        Sandbox::start(&options.common.files, "kubernetes", &script)
+    })?;
     symlink(
         repository().join("deploy"),
         sandbox.directory().join("deploy"),
@@ -45,7 +45,7 @@ pub(crate) fn test(
     let mut terminal = sandbox.terminal()?;
     progress::step("images", || {
         terminal.run(include_str!("terminal.sh"))?;
-        if is_ratelimit_only {
+        if options.ratelimit {
             docker::make_images(&sandbox, &["--ratelimit"])?;
             return terminal.run_all(&["load_images weir-ratelimit:0.6.0"]);
         }
@@ -57,13 +57,16 @@ pub(crate) fn test(
         ])
     })?;
     let service = Service::at(sandbox.network(), ROUTER)?;
-    let result = if is_ratelimit_only {
-        Ok(())
-    } else {
-        chart(&sandbox, &service, &mut terminal, findings)
+    let result = match options {
+        KubernetesTest {
+            ratelimit: true, ..
+        } => ratelimit::test(&sandbox, &mut terminal, findings),
+        KubernetesTest { regions: true, .. } => regions::test(&mut terminal, findings),
+        _ => regions::test(&mut terminal, findings)
+            .and_then(|()| chart(&sandbox, &service, &mut terminal, findings))
             .and_then(|()| manifests(&mut terminal, findings))
+            .and_then(|()| ratelimit::test(&sandbox, &mut terminal, findings)),
     };
-    let result = result.and_then(|()| ratelimit::test(&sandbox, &mut terminal, findings));
     terminal.explain(
         result,
         "kubectl events -A --types Warning | tail; echo Logs of all pods are in ~/edge-?/log.; kubectl get pods -A",

@@ -59,3 +59,16 @@ spec:
 END
     done
 }
+
+# Gives each node a certificate of one CA, in its /run/tls.
+certify_nodes() {
+    local name id
+    local run=(docker run --rm --network none --user 0 --volume "$PWD/tls:/tls" --workdir /tls)
+    mkdir tls && printf '%s\n' 'fleet = "any"' 'interfaces = []' 'zookeeper.servers = "localhost:2181"' 'grpc.listen = "127.0.0.1:7946"' >tls/node.toml &&
+        "${run[@]}" --entrypoint weir weir:next cert ca || return
+    for name in edge-{1,2,3}; do
+        id=$("${run[@]}" --volume ~/$name/machine-id:/etc/machine-id --entrypoint weir-node weir:next --config node.toml --identity) &&
+            "${run[@]}" --entrypoint weir weir:next cert node node --id "$id" --out $name &&
+            on $name install -D -g 999 -m 0640 -t /run/tls "$PWD"/tls/{ca.pem,$name/node.{pem,key}} || return
+    done
+}
