@@ -187,6 +187,10 @@ enum Bench {
     /// Example: cargo xtask bench ratelimit --parts speed
     #[command(disable_help_flag = true)]
     Ratelimit(ForwardedArguments),
+    /// Measure three regions at real distances: the spread of changes, calls, and a region's return
+    ///
+    /// Example: cargo xtask bench regions --parts changes --events 20
+    Regions(weir_chaos_arguments::regions::Regions),
     /// Measure the throttle before an overloaded service
     ///
     /// Example: cargo xtask bench throttle --scenarios step,flood
@@ -264,6 +268,7 @@ fn measure(bench: Bench) -> Result<bool> {
             floods.check()?;
             programs::become_lab("weir-chaos", env::args_os().skip(2).collect())
         }
+        Bench::Regions(_) => programs::become_lab("weir-chaos", env::args_os().skip(2).collect()),
         Bench::Control(rest) => programs::become_pure("weir-control-bench", &rest.arguments, true),
         Bench::Decisions(rest) => {
             programs::become_loopback_bench(&programs::DECISIONS, &rest.arguments)
@@ -308,6 +313,8 @@ mod tests {
             ("bench floods --seconds 0", ErrorKind::ValueValidation),
             ("applications test --help", ErrorKind::DisplayHelp),
             ("applications test djngo", ErrorKind::InvalidValue),
+            ("demo --regions --nodes 5", ErrorKind::ArgumentConflict),
+            ("bench regions --events 0", ErrorKind::ValueValidation),
             ("bench gatway", ErrorKind::InvalidSubcommand),
         ] {
             assert_eq!(parse(line).unwrap_err().kind(), kind, "{line}");

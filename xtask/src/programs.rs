@@ -67,6 +67,13 @@ pub(crate) fn become_lab(program: &str, mut arguments: Vec<OsString>) -> Result<
             ))?;
             command.env("WEIR_PROGRAMS", shell::beside("release")?);
         }
+        ["regions", ..] if !words.contains(&"--development") => {
+            build(&[program])?;
+            shell::run(&mut shell::cargo(
+                "build --release --package weir-node --package weir-gate --package weir",
+            ))?;
+            command.env("WEIR_PROGRAMS", shell::beside("release")?);
+        }
         ["fleet", "status" | "down", ..] => build(&[program])?,
         ["fleet" | "soak", ..] => build(&[program, "weir-node", "weir", "weir-gate"])?,
         ["kubernetes", ..] if words.contains(&"--ratelimit") => {
@@ -90,7 +97,7 @@ pub(crate) fn become_lab(program: &str, mut arguments: Vec<OsString>) -> Result<
                 shell::run(&mut Selection::SpecialDaemon.cargo("build --bin weir-node")?)?;
                 selection::link_special_daemon()?;
             }
-            let gate = is_chaos.then_some("weir-gate");
+            let gate = (is_chaos || needs.contains(&Need::Distance)).then_some("weir-gate");
             let packages = [program, "weir-node", "weir"].into_iter().chain(gate);
             build(&packages.collect::<Vec<_>>())?;
         }
@@ -110,7 +117,15 @@ pub(crate) fn become_lab(program: &str, mut arguments: Vec<OsString>) -> Result<
 fn needs_of(words: &[&str]) -> Vec<Need> {
     let further: &[Need] = match words {
         ["fleet", "status", ..] => return vec![Need::BpfCompiler, Need::Namespaces],
-        ["chaos", ..] => &[Need::ZooKeeper, Need::Faults],
+        ["chaos", options @ ..] if runs_fail2ban(options) => &[
+            Need::ZooKeeper,
+            Need::Faults,
+            Need::Distance,
+            Need::BanSources,
+        ],
+        ["chaos", ..] => &[Need::ZooKeeper, Need::Faults, Need::Distance],
+        ["demo", ..] if words.contains(&"--regions") => &[Need::ZooKeeper, Need::Distance],
+        ["regions", ..] => &[Need::ZooKeeper, Need::Distance],
         ["bans", ..] => &[Need::Debian, Need::ZooKeeper, Need::BanSources],
         ["floods", ..] => &[Need::ZooKeeper, Need::Netfilter, Need::Dns],
         ["compose", ..] => Need::COMPOSE_TEST,
@@ -127,6 +142,7 @@ fn needs_of(words: &[&str]) -> Vec<Need> {
         ["data-plane" | "lists", ..] => &[Need::Netfilter],
         ["documents", ..] => &[
             Need::ZooKeeper,
+            Need::Distance,
             Need::Packager,
             Need::Documents,
             Need::Envoy,
@@ -139,6 +155,12 @@ fn needs_of(words: &[&str]) -> Vec<Need> {
         further,
     ]
     .concat()
+}
+
+/// Returns true if these options of `chaos` include the one scenario with fail2ban.
+fn runs_fail2ban(options: &[&str]) -> bool {
+    let has = |name: &str| options.iter().any(|word| word.contains(name));
+    has("region-cut-off") || !["--scenario", "--short", "--broken"].into_iter().any(has)
 }
 
 /// Installs real applications, builds the gate, and replaces this process with their test. Returns only on
@@ -399,8 +421,8 @@ mod tests {
 
     #[test]
     fn the_checks_provide_for_every_chore_that_they_run() {
-        for chore in ["chaos", "documents", "demo", "data-plane"] {
-            for need in needs_of(&[chore]) {
+        for chore in ["chaos --short", "documents", "demo", "data-plane"] {
+            for need in needs_of(&Vec::from_iter(chore.split(' '))) {
                 let is_provided = need == Need::Kernel || Need::CHECKS.contains(&need);
                 assert!(is_provided, "{chore} needs {need:?}");
             }

@@ -62,6 +62,12 @@ pub const SCENARIOS: &[&str] = &[
     "bans",
     "bans-often",
     "ban-figures",
+    "regions",
+    "region-cut-off",
+    "source-lost",
+    "portions-changed",
+    "regions-upgraded",
+    "links-blocked",
 ];
 /// The rules that `--broken` breaks. The same test compares them.
 pub const RULES: &[&str] = &[

@@ -15,6 +15,9 @@ pub const CLIENTS: usize = 2;
 /// The options of `demo`.
 #[derive(Debug, Args)]
 pub struct Demo {
+    /// Show three regions at real distances instead: one apply, one ban, and a region that is cut off
+    #[arg(long, conflicts_with_all = ["nodes", "seconds", "zookeeper", "out"])]
+    pub regions: bool,
     /// Number of hosts
     #[arg(long, default_value_t = 3)]
     pub nodes: usize,

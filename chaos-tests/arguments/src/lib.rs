@@ -11,6 +11,7 @@ pub mod deployment;
 pub mod fleet;
 pub mod floods;
 pub mod hosts;
+pub mod regions;
 pub mod size;
 
 use std::path::PathBuf;
@@ -32,6 +33,8 @@ pub enum Command {
     /// Watch a fleet share one budget and lose its leader
     ///
     /// Example: cargo xtask demo --nodes 3 --seconds 30
+    ///
+    /// Example: cargo xtask demo --regions
     #[command(version)]
     Demo(Demo),
     /// Create a fleet for manual tests: up, exec, traffic, status, down

@@ -91,7 +91,7 @@ impl Finding {
     pub(crate) fn line(&self) -> String {
         let digits = match self.unit {
             "%" | "ticks" | "MiB" => 1,
-            "ms" | "packets" | "bans" | "segments" | "instructions" | "" => 0,
+            "ms" | "µs" | "packets" | "bans" | "segments" | "instructions" | "" => 0,
             _ => 4,
         };
         let (measured, unit) = match self.measured {

@@ -6,6 +6,7 @@
 //! - `oracle` judges a recording, and shares no code with the product;
 //! - `scenario` and `demo` have scripts with their views and verdicts;
 //! - `floods` compares limiters by the honest clients that pass in a flood;
+//! - `world` makes three distant regions of such hosts, with their load and their benchmark;
 //! - `soak` looks for resources that keep growing;
 //! - `hosts` runs the daemon on emulated machines;
 //! - `deployment` runs the files of `deploy/`, and `documents` runs the commands of documents.
@@ -39,3 +40,4 @@ mod soak;
 mod stage;
 mod text;
 pub mod traffic;
+mod world;

@@ -19,6 +19,8 @@ pub(crate) enum Need {
     ZooKeeper,
     /// The tools that inject faults into a fleet.
     Faults,
+    /// The tools that delay and cut the links between regions.
+    Distance,
     /// The packet limiters that the benchmark compares Weir with.
     Netfilter,
     /// The program of `xdp-filter`, which the benchmark compares bans with.
@@ -85,6 +87,7 @@ impl Need {
         Self::Namespaces,
         Self::ZooKeeper,
         Self::Faults,
+        Self::Distance,
         Self::Netfilter,
         Self::Documents,
         Self::Tests,
@@ -152,6 +155,11 @@ impl Need {
                 ETHTOOL,
                 NFTABLES,
                 FAKETIME,
+            ],
+            Self::Distance => &[
+                ("vde-switch", "vde_switch", "connects regions"),
+                ("vde-wirefilter", "wirefilter", "delays the packets between them"),
+                NFTABLES,
             ],
             Self::Netfilter => &[
                 ETHTOOL,

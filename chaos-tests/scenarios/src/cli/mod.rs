@@ -7,6 +7,7 @@ mod documents;
 mod fleet;
 mod floods;
 mod hosts;
+mod regions;
 mod session;
 mod traffic;
 
@@ -19,6 +20,7 @@ use weir_chaos_arguments::{
     deployment::{Bans, Compose, Kubernetes, Systemd},
     floods::Floods,
     hosts::Hosts,
+    regions::Regions,
 };
 
 use crate::{
@@ -40,6 +42,8 @@ enum Chore {
     Lab(Command),
     /// Compare limiters by the honest clients that pass in a flood
     Floods(Floods),
+    /// Measure three regions at real distances
+    Regions(Regions),
 }
 
 /// Runs the command that the arguments name.
@@ -48,6 +52,7 @@ pub fn main() -> ExitCode {
     interrupt::run(|| match arguments.command {
         Chore::Lab(command) => run(command),
         Chore::Floods(arguments) => floods::run(&arguments),
+        Chore::Regions(arguments) => regions::run(&arguments),
     })
 }
 
@@ -63,7 +68,7 @@ fn run(command: Command) -> Result<bool> {
         }
         Command::Kubernetes(Kubernetes::Test(test)) => {
             deployment::run(test.common.json, |findings| {
-                kubernetes::test(&test.common.files, test.ratelimit, findings)
+                kubernetes::test(&test, findings)
             })
         }
         Command::Systemd(Systemd::Test(test)) => deployment::run(test.json, |findings| {

@@ -15,21 +15,21 @@ use crate::{
 };
 
 /// Width in cells of a bar for the whole budget.
-const BAR_CELLS: usize = 28;
+pub(super) const BAR_CELLS: usize = 28;
 /// Ticks between two lines without a terminal.
 const TICKS_PER_LINE: u64 = 5;
 /// Fleets above this part of the budget over one tick are shown in red. A burst may exceed it for an instant,
 /// so only the receiver's verdict counts.
 const ALARM: f64 = 1.02;
 
-const BOLD: &str = "\x1b[1m";
-const DIM: &str = "\x1b[2m";
+pub(super) const BOLD: &str = "\x1b[1m";
+pub(super) const DIM: &str = "\x1b[2m";
 const RED: &str = "\x1b[31m";
-const GREEN: &str = "\x1b[32m";
-const RESET: &str = "\x1b[0m";
+pub(super) const GREEN: &str = "\x1b[32m";
+pub(super) const RESET: &str = "\x1b[0m";
 const CLIENTS_COLOUR: &str = "\x1b[36m";
 /// Colours of the hosts, repeated.
-const HOST_COLOURS: [&str; 3] = ["\x1b[34m", "\x1b[33m", "\x1b[36m"];
+pub(super) const HOST_COLOURS: [&str; 3] = ["\x1b[34m", "\x1b[33m", "\x1b[36m"];
 
 /// Prints the state of a run to standard error.
 pub(super) struct View {

@@ -5,6 +5,7 @@ mod figures;
 mod flood;
 mod limit;
 mod live;
+pub(crate) mod regions;
 mod run;
 mod script;
 mod summary;

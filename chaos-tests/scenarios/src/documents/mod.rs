@@ -6,6 +6,7 @@
 //! | --- | --- |
 //! | none | run on `edge-1` of a fleet of three |
 //! | `first machine`, `second machine`, `both machines` | run on clean machines whose changes are discarded |
+//! | `in us`, `in eu`, `in ap`, `in eu and ap` | run in distant fleets of one host each, which have not joined at first |
 //! | `by CHORE` | run in that chore |
 //! | `not run` | need a program that the tests cannot install, which the document must tell its reader |
 //!
@@ -31,7 +32,12 @@ pub(crate) use self::{
     place::ENVOY_DIRECTORY,
     shell::Shell,
 };
-use crate::{command, fleet::Fleet, interrupt, progress};
+use crate::{
+    command,
+    fleet::Fleet,
+    interrupt, progress,
+    world::{Layout, Region, World},
+};
 
 /// Documents without commands for readers: decisions, and other projects' files.
 const EXCLUDED: [&str; 2] = [":!docs/internals/adr", ":!*/vendor/*"];
@@ -152,6 +158,7 @@ struct DocumentShells<'a> {
     // Fields are dropped in this order: shells end before their machines are removed.
     shells: BTreeMap<Place, Shell>,
     machines: Option<Machines>,
+    world: Option<World>,
 }
 
 /// The place of a shell.
@@ -159,6 +166,7 @@ struct DocumentShells<'a> {
 enum Place {
     Fleet,
     Machine(usize),
+    Region(Region),
 }
 
 impl<'a> DocumentShells<'a> {
@@ -171,6 +179,7 @@ impl<'a> DocumentShells<'a> {
             written: 0,
             shells: BTreeMap::new(),
             machines: None,
+            world: None,
         }
     }
 
@@ -204,7 +213,14 @@ impl<'a> DocumentShells<'a> {
                             Some(fleet) => fleet,
                             none => none.insert(place::fleet(LIMITS)?),
                         };
-                        place::on_fleet(fleet, self.directory)?
+                        place::on_fleet(fleet, 0, self.directory)?
+                    }
+                    Place::Region(region) => {
+                        let world = match &mut self.world {
+                            Some(world) => world,
+                            none => none.insert(World::start(Layout::SMALL)?),
+                        };
+                        place::on_fleet(&world.fleet, world.hosts(region).start, self.directory)?
                     }
                     Place::Machine(number) => {
                         let machines = match &mut self.machines {
@@ -219,7 +235,10 @@ impl<'a> DocumentShells<'a> {
         // A file is written to each shell of the next command.
         files.extend(self.files.iter().skip(self.written).copied());
         for (name, text) in files {
-            let written = shell.file(name, text)?;
+            let written = match &self.world {
+                Some(world) => shell.file(name, &place::with_addresses(world, text))?,
+                None => shell.file(name, text)?,
+            };
             if written.status != Some(0) {
                 return Ok(written);
             }
@@ -235,6 +254,10 @@ fn places_of(shown: &ShownCommand) -> Result<&'static [Place]> {
         Some("first machine") => return Ok(&[Place::Machine(0)]),
         Some("second machine") => return Ok(&[Place::Machine(1)]),
         Some("both machines") => return Ok(&[Place::Machine(0), Place::Machine(1)]),
+        Some("in us") => return Ok(&[Place::Region(Region::Us)]),
+        Some("in eu") => return Ok(&[Place::Region(Region::Eu)]),
+        Some("in ap") => return Ok(&[Place::Region(Region::Ap)]),
+        Some("in eu and ap") => return Ok(&[Place::Region(Region::Eu), Place::Region(Region::Ap)]),
         Some("not run") => return Ok(&[]),
         Some(remark) => remark,
     };

@@ -13,6 +13,7 @@ use crate::{
     command,
     fleet::{Fleet, Plan, Setup},
     namespace::Namespace,
+    world::{Region, World},
 };
 
 /// Name of the fleet. Its hosts have the names that documents use.
@@ -61,15 +62,25 @@ pub(super) fn fleet(limits: &str) -> Result<Fleet> {
     setup.build()
 }
 
-/// Opens a shell on the fleet's first host.
-pub(super) fn on_fleet(fleet: &Fleet, directory: &Path) -> Result<Shell> {
-    let mut shell = fleet.plan.hosts[0].namespace.command("timeout");
-    fleet.operator.equip(&mut shell, 0)?;
+/// Opens a shell on a host.
+pub(super) fn on_fleet(fleet: &Fleet, host: usize, directory: &Path) -> Result<Shell> {
+    let mut shell = fleet.plan.hosts[host].namespace.command("timeout");
+    fleet.operator.equip(&mut shell, host)?;
     Shell::start(
         shell
             .args(["--kill-after", "5", TYPED_WITHIN_SECONDS, "bash", "-s"])
             .current_dir(directory),
     )
+}
+
+/// Replaces the names that documents give the nodes of regions by their addresses, since hosts have no resolver.
+pub(super) fn with_addresses(world: &World, text: &str) -> String {
+    Region::ALL
+        .into_iter()
+        .fold(text.to_owned(), |text, region| {
+            let address = world.site(region).v4().to_string();
+            text.replace(&format!("{region}.edge.example.net"), &address)
+        })
 }
 
 /// Clean machines on one network without any other connection. Dropping them removes them.

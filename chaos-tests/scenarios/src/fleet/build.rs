@@ -126,11 +126,7 @@ fn build_network(setup: &Setup) -> Result<Fleet> {
 fn build(setup: &Setup) -> Result<Fleet> {
     let mut fleet = build_network(setup)?;
     let started = fleet.plan.hosts.len() - setup.waiting;
-    progress::step("ZooKeeper", || {
-        resources::mount_bpffs(&fleet.footprint.bpffs())?;
-        fleet.ensemble.begin(&fleet.plan)?;
-        fleet.ensemble.wait_until_serving()
-    })?;
+    start_zookeeper(&mut fleet)?;
     progress::step("daemons", || {
         start_daemons(&mut fleet, started)?;
         wait_until_assembled(&mut fleet, started)
@@ -143,6 +139,14 @@ fn build(setup: &Setup) -> Result<Fleet> {
         start_gates(&mut fleet)?;
     }
     Ok(fleet)
+}
+
+pub(super) fn start_zookeeper(fleet: &mut Fleet) -> Result<()> {
+    progress::step("ZooKeeper", || {
+        resources::mount_bpffs(&fleet.footprint.bpffs())?;
+        fleet.ensemble.begin(&fleet.plan)?;
+        fleet.ensemble.wait_until_serving()
+    })
 }
 
 fn start_gates(fleet: &mut Fleet) -> Result<()> {

@@ -52,8 +52,13 @@ socket = "{socket}"
             client = client.v4(),
             socket = directory.join("gate.sock").display(),
         );
-        fs::write(directory.join("gate.toml"), text)?;
+        fs::write(gate.configuration(), text)?;
         Ok(gate)
+    }
+
+    /// Returns the gate file.
+    pub(super) fn configuration(&self) -> PathBuf {
+        self.directory.join("gate.toml")
     }
 
     /// Returns its state directory.
@@ -79,7 +84,7 @@ socket = "{socket}"
             .namespace
             .command(program)
             .arg("--config")
-            .arg(self.directory.join("gate.toml"))
+            .arg(self.configuration())
             .process_group(0)
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)

@@ -12,6 +12,7 @@ mod network;
 mod operator;
 mod packet_delay;
 pub mod plan;
+mod regions;
 mod running;
 mod timing;
 mod wall_clock;
@@ -25,6 +26,7 @@ pub(crate) use self::{
     network::{NetworkFault, NetworkFaultKind},
     operator::{FleetStatus, Operator},
     packet_delay::PacketDelay,
+    regions::{CALLS_PORT, RegionalHost},
     running::count_voters,
     zookeeper::Probe,
 };

@@ -118,7 +118,8 @@ impl Operator {
         Ok(())
     }
 
-    fn address(&self, host: usize) -> String {
+    /// Returns the address of a host's daemon for `weir`.
+    pub(crate) fn address(&self, host: usize) -> String {
         format!("unix:{}", self.sockets[host].display())
     }
 

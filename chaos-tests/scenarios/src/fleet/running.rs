@@ -66,6 +66,11 @@ impl Fleet {
         self.footprint.directory().join("limits.toml")
     }
 
+    /// Returns the directory of its files, which is removed with it.
+    pub(crate) fn directory(&self) -> PathBuf {
+        self.footprint.directory()
+    }
+
     /// Writes a copy of the limits file with another rate for its first limit, and returns its path.
     pub(crate) fn limits_with_rate(&self, rate: u64) -> Result<String> {
         let text = fs::read_to_string(self.limits_file())?;

@@ -17,6 +17,7 @@ mod outages;
 mod quotas;
 mod reading;
 mod recovery;
+mod regions;
 mod repeated;
 mod report;
 mod resource_counts;

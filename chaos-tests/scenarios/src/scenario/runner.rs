@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result};
 use super::{
     declared::Declared,
     options::Options,
-    repeated,
+    regions, repeated,
     report::Report,
     testbed::{Needs, Testbed},
 };
@@ -37,6 +37,8 @@ pub(crate) enum Kind {
         servers: usize,
         run: fn(&mut Fleet, &Path, &Options) -> Result<Vec<Finding>>,
     },
+    /// Runs a procedure on a new world under overload.
+    World(regions::Procedure),
 }
 
 impl Scenario {
@@ -93,6 +95,10 @@ impl Scenario {
                 let mut findings = run(fleet, directory, options).with_context(|| fleet.logs())?;
                 findings.extend(progress::step("recovery", || testbed.check_recovery())?);
                 (findings, None)
+            }
+            Kind::World(procedure) => {
+                drop(there.take());
+                return procedure.play(self, directory, options);
             }
         };
         for finding in &mut findings {

@@ -5,6 +5,7 @@ mod frame;
 mod generator;
 mod mix;
 mod pace;
+pub(crate) mod probe;
 mod query;
 pub(crate) mod requests;
 mod senders;

@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// Port of the service.
-const SERVICE_PORT: u16 = 9000;
+pub(crate) const SERVICE_PORT: u16 = 9000;
 /// Timeout for a response. A strict limit waits for its owner for a second.
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// Pause between two requests to one gate.
@@ -48,13 +48,16 @@ pub(crate) fn request(gate: Ipv4Addr, customer: u16) -> io::Result<u16> {
 
 /// Like [`request`], to a gate with any port.
 pub(crate) fn request_to(gate: SocketAddr, customer: u16) -> io::Result<u16> {
+    let [high, low] = customer.to_be_bytes();
+    let header = format!("x-forwarded-for: 198.19.{high}.{low}\r\n");
+    fetch(gate, &format!("/{customer}"), &header)
+}
+
+/// Requests a path with further lines of headers, and returns the status of the response.
+pub(crate) fn fetch(gate: SocketAddr, path: &str, headers: &str) -> io::Result<u16> {
     let mut stream = TcpStream::connect_timeout(&gate, TIMEOUT)?;
     stream.set_read_timeout(Some(TIMEOUT))?;
-    let [high, low] = customer.to_be_bytes();
-    let head = format!(
-        "GET /{customer} HTTP/1.1\r\nhost: gate\r\nx-forwarded-for: 198.19.{high}.{low}\r\n\
-         connection: close\r\n\r\n"
-    );
+    let head = format!("GET {path} HTTP/1.1\r\nhost: gate\r\n{headers}connection: close\r\n\r\n");
     stream.write_all(head.as_bytes())?;
     let mut response = String::new();
     stream.read_to_string(&mut response)?;
@@ -67,14 +70,14 @@ pub(crate) fn request_to(gate: SocketAddr, customer: u16) -> io::Result<u16> {
 
 /// A thread that ends when this is dropped.
 #[derive(Debug)]
-struct Worker {
+pub(crate) struct Worker {
     stop: Flag,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Worker {
     /// Calls `step` again and again inside a namespace, with a pause after each call.
-    fn start(
+    pub(crate) fn start(
         namespace: Namespace,
         pause: Duration,
         mut step: impl FnMut() + Send + 'static,
@@ -131,18 +134,13 @@ pub(crate) struct Service {
 impl Service {
     /// Starts the service at an address of a namespace.
     pub(crate) fn at(namespace: Namespace, address: Ipv4Addr) -> Result<Self> {
-        let listener = namespace.inside(|| TcpListener::bind((address, SERVICE_PORT)))?;
-        let listener = listener.context("the service cannot listen")?;
-        listener.set_nonblocking(true)?;
         let served = Counts::default();
         let counts = served.clone();
-        let worker = Worker::start(namespace, POLL_PAUSE, move || {
-            while let Ok((stream, _)) = listener.accept() {
-                let counts = counts.clone();
-                // This fails if the gate was killed.
-                thread::spawn(move || serve(&stream, &counts));
+        let worker = listen(namespace, address, move |path| {
+            if let Ok(customer) = path.parse() {
+                counts.add(customer);
             }
-        });
+        })?;
         Ok(Self {
             served,
             _worker: worker,
@@ -155,14 +153,32 @@ impl Service {
     }
 }
 
-fn serve(mut stream: &TcpStream, served: &Counts) -> io::Result<()> {
+/// Starts a service that passes the path of each request to `record`, without its first slash.
+pub(crate) fn listen(
+    namespace: Namespace,
+    address: Ipv4Addr,
+    record: impl Fn(&str) + Clone + Send + 'static,
+) -> Result<Worker> {
+    let listener = namespace.inside(|| TcpListener::bind((address, SERVICE_PORT)))?;
+    let listener = listener.context("the service cannot listen")?;
+    listener.set_nonblocking(true)?;
+    Ok(Worker::start(namespace, POLL_PAUSE, move || {
+        while let Ok((stream, _)) = listener.accept() {
+            let record = record.clone();
+            // This fails if the gate was killed.
+            thread::spawn(move || serve(&stream, record));
+        }
+    }))
+}
+
+fn serve(mut stream: &TcpStream, record: impl Fn(&str)) -> io::Result<()> {
     stream.set_read_timeout(Some(TIMEOUT))?;
     let lines = BufReader::new(stream).lines();
     let head = lines.take_while(|line| !line.as_ref().is_ok_and(String::is_empty));
     let head: Vec<String> = head.collect::<io::Result<_>>()?;
     let path = head.first().and_then(|line| line.split(' ').nth(1));
-    if let Some(customer) = path.and_then(|path| path.strip_prefix('/')?.parse().ok()) {
-        served.add(customer);
+    if let Some(path) = path.and_then(|path| path.strip_prefix('/')) {
+        record(path);
     }
     stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\nconnection: close\r\n\r\n")
 }

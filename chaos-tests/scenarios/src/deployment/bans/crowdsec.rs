@@ -10,7 +10,6 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 
 use super::{
-    probe::{EFFECT_WITHIN, Probe},
     programs::{example, unpacked, write_script},
     test::{Findings, LONGEST_SECONDS, stored_ban},
 };
@@ -18,6 +17,7 @@ use crate::{
     clock, command,
     fleet::{Fleet, plan::Site},
     process::Server,
+    traffic::probe::{EFFECT_WITHIN, Probe},
 };
 
 /// The host that runs the local API and the custom bouncer.

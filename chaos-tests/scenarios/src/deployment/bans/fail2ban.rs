@@ -13,11 +13,16 @@ use anyhow::{Result, ensure};
 use weir_model::time::millis;
 
 use super::{
-    probe::{EFFECT_WITHIN, Probe},
     programs::{example, unpacked},
     test::{Findings, LONGEST_SECONDS, stored_ban},
 };
-use crate::{clock, command, fleet::Fleet, process::Server};
+use crate::{
+    clock, command,
+    fleet::{Fleet, Operator},
+    namespace::Namespace,
+    process::Server,
+    traffic::probe::{EFFECT_WITHIN, Probe},
+};
 
 /// The host that runs fail2ban.
 const HOST: usize = 0;
@@ -42,7 +47,7 @@ const JAILS: [(&str, &str); 4] = [
 /// Bans and unbans through each jail.
 pub(super) fn test(fleet: &Fleet, directory: &Path, findings: &Findings) -> Result<()> {
     let probe = |last| Probe::new(&fleet.plan, Ipv4Addr::new(198, 19, 1, last));
-    let fail2ban = Fail2ban::start(fleet, directory)?;
+    let fail2ban = Fail2ban::start(fleet, HOST, directory)?;
 
     // This comes first, so that the other steps fill the time until fail2ban prolongs the ban.
     let repeated = probe(1)?;
@@ -112,16 +117,21 @@ pub(super) fn test(fleet: &Fleet, directory: &Path, findings: &Findings) -> Resu
     Ok(())
 }
 
-struct Fail2ban<'a> {
-    fleet: &'a Fleet,
+/// A running fail2ban. Dropping it stops it, which lifts its bans.
+pub(crate) struct Fail2ban {
+    namespace: Namespace,
+    operator: Operator,
+    host: usize,
     directory: PathBuf,
     server: Option<Server>,
 }
 
-impl<'a> Fail2ban<'a> {
-    fn start(fleet: &'a Fleet, directory: &Path) -> Result<Self> {
+impl Fail2ban {
+    pub(crate) fn start(fleet: &Fleet, host: usize, directory: &Path) -> Result<Self> {
         let mut fail2ban = Self {
-            fleet,
+            namespace: fleet.plan.hosts[host].namespace.clone(),
+            operator: fleet.operator.clone(),
+            host,
             directory: directory.to_owned(),
             server: None,
         };
@@ -164,8 +174,8 @@ impl<'a> Fail2ban<'a> {
 
     /// Returns a program of the package, which runs on the host under [`HOST_NAME`].
     fn program(&self, name: &str) -> Result<Command> {
-        let mut command = self.fleet.plan.hosts[HOST].namespace.command("unshare");
-        self.fleet.operator.equip(&mut command, HOST)?;
+        let mut command = self.namespace.command("unshare");
+        self.operator.equip(&mut command, self.host)?;
         command
             .args([
                 "--uts",
@@ -189,7 +199,7 @@ impl<'a> Fail2ban<'a> {
     }
 
     /// Appends a line with the probe's address to the log that a jail watches.
-    fn offend(&self, jail: &str, probe: &Probe) -> Result<()> {
+    pub(crate) fn offend(&self, jail: &str, probe: &Probe) -> Result<()> {
         let mut log = OpenOptions::new().append(true).open(self.offences(jail))?;
         let line = format!("wrong password from {}\n", probe.address);
         Ok(log.write_all(line.as_bytes())?)

@@ -4,9 +4,8 @@
 
 mod crowdsec;
 mod fail2ban;
-mod probe;
 mod programs;
 mod rival;
 mod test;
 
-pub(crate) use test::test;
+pub(crate) use self::{fail2ban::Fail2ban, test::test};

@@ -12,8 +12,8 @@ use std::{
 use anyhow::Result;
 use weir_reference::rng::Rng;
 
-use super::{crowdsec::CrowdSec, probe::Probe, test::Findings};
-use crate::{fleet::Fleet, interrupt, process::Server, progress};
+use super::{crowdsec::CrowdSec, test::Findings};
+use crate::{fleet::Fleet, interrupt, process::Server, progress, traffic::probe::Probe};
 
 /// The interval at which the firewall bouncer asks for decisions by default.
 const DEFAULT_INTERVAL_MS: u64 = 10_000;

@@ -12,16 +12,13 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use serde::Deserialize;
 use weir_model::prefix::Prefix;
 
-use super::{
-    crowdsec, fail2ban,
-    probe::{self, EFFECT_WITHIN, Probe},
-    rival,
-};
+use super::{crowdsec, fail2ban, rival};
 use crate::{
     deployment::repository,
     finding::Finding,
     fleet::{Fleet, Plan, Setup},
     progress,
+    traffic::probe::{self, EFFECT_WITHIN, Probe},
 };
 
 /// The duration of the longest ban: 365 days.

@@ -16,7 +16,7 @@ use super::{
     bans,
     declared::Declared,
     expect::Expect,
-    experiment, floods, locks, operations, outages,
+    experiment, floods, locks, operations, outages, regions,
     runner::{Kind, Scenario},
     take_over,
     testbed::{Needs, RATE, even, ms},
@@ -38,7 +38,11 @@ pub(crate) fn scenarios() -> impl Iterator<Item = &'static Scenario> {
         healing::SCENARIOS,
         random::SCENARIOS,
     ];
-    scripts.into_iter().flatten().chain(&PROCEDURES)
+    scripts
+        .into_iter()
+        .flatten()
+        .chain(&PROCEDURES)
+        .chain(&regions::SCENARIOS)
 }
 
 const PROCEDURES: [Scenario; 13] = [
@@ -240,7 +244,7 @@ mod tests {
     fn declared(scenario: &Scenario) -> Option<fn(u64) -> Declared> {
         match scenario.kind {
             Kind::Declared(declare) | Kind::Repeated(declare) => Some(declare),
-            Kind::Procedure { .. } => None,
+            Kind::Procedure { .. } | Kind::World(_) => None,
         }
     }
 

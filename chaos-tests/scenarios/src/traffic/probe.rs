@@ -17,19 +17,19 @@ use crate::{
 };
 
 /// Time for a ban or an unban to take effect, also on a busy machine.
-pub(super) const EFFECT_WITHIN: Duration = Duration::from_secs(120);
+pub(crate) const EFFECT_WITHIN: Duration = Duration::from_secs(120);
 /// Time for a datagram that no host drops to arrive.
 const ARRIVAL_WITHIN: Duration = Duration::from_secs(10);
 
 /// Lets the client of a fleet send from every address of the test traffic.
-pub(super) fn prepare(plan: &Plan) -> Result<()> {
+pub(crate) fn prepare(plan: &Plan) -> Result<()> {
     let route = format!("route add local {SOURCES} dev lo\n");
     plan.clients[0].namespace.ip(&route)
 }
 
 /// A source, and a receiver on each host.
-pub(super) struct Probe {
-    pub(super) address: Ipv4Addr,
+pub(crate) struct Probe {
+    pub(crate) address: Ipv4Addr,
     source: UdpSocket,
     /// A sender that is never banned. Its datagram follows that of the source, so a drop needs no timeout.
     witness: UdpSocket,
@@ -38,7 +38,7 @@ pub(super) struct Probe {
 
 impl Probe {
     /// Creates a probe for an address in [`SOURCES`], which must pass all hosts.
-    pub(super) fn new(plan: &Plan, address: Ipv4Addr) -> Result<Self> {
+    pub(crate) fn new(plan: &Plan, address: Ipv4Addr) -> Result<Self> {
         let bind = |site: &Site, address: Ipv4Addr| -> Result<UdpSocket> {
             let socket = site.namespace.inside(|| UdpSocket::bind((address, 0)))??;
             socket.set_read_timeout(Some(ARRIVAL_WITHIN))?;
@@ -57,7 +57,7 @@ impl Probe {
     }
 
     /// Returns the number of hosts that drop the source now.
-    pub(super) fn count_dropping(&self) -> Result<usize> {
+    pub(crate) fn count_dropping(&self) -> Result<usize> {
         let mut dropping = 0;
         for receiver in &self.receivers {
             for sender in [&self.source, &self.witness] {
@@ -72,21 +72,22 @@ impl Probe {
         Ok(dropping)
     }
 
-    pub(super) fn is_dropped_by_all(&self) -> Result<bool> {
+    pub(crate) fn is_dropped_by_all(&self) -> Result<bool> {
         Ok(self.count_dropping()? == self.receivers.len())
     }
 
     /// Waits until all hosts drop the source, and returns the time that this took.
-    pub(super) fn wait_until_dropped(&self) -> Result<Duration> {
+    pub(crate) fn wait_until_dropped(&self) -> Result<Duration> {
         self.wait_until_dropping(self.receivers.len())
     }
 
     /// Waits until no host drops the source, and returns the time that this took.
-    pub(super) fn wait_until_passed(&self) -> Result<Duration> {
+    pub(crate) fn wait_until_passed(&self) -> Result<Duration> {
         self.wait_until_dropping(0)
     }
 
-    fn wait_until_dropping(&self, hosts: usize) -> Result<Duration> {
+    /// Waits until this many hosts drop the source, and returns the time that this took.
+    pub(crate) fn wait_until_dropping(&self, hosts: usize) -> Result<Duration> {
         let begun = Instant::now();
         let what = format!("{hosts} hosts that drop {}", self.address);
         clock::wait_for(&what, EFFECT_WITHIN, || match self.count_dropping() {

@@ -1,0 +1,18 @@
+//! A world of real hosts: three regions at real distances, with XDP, gates and TLS.
+//!
+//! All hosts are sites of one [`Fleet`](crate::fleet::Fleet), so its faults, traffic and removal serve a world too.
+//! Their node files name three different fleets, which share one ZooKeeper server. Only packets between hosts of
+//! different regions are delayed or cut.
+
+pub(crate) mod bench;
+mod distance;
+pub(crate) mod limits;
+mod load;
+mod region;
+mod running;
+
+pub(crate) use self::{
+    load::Load,
+    region::{PORTIONS, Portions, Region},
+    running::{Layout, World},
+};
