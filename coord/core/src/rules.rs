@@ -100,11 +100,29 @@ pub enum Mutation {
     ForgetBeforeWait,
     /// Rule 21: the roster records a membership lease that the member has not acknowledged.
     ForgetUnacknowledged,
+    /// Rule 25: a region raises its portion as soon as it has the record.
+    RaiseUnconfirmed,
+    /// Rule 25: the confirmations of an earlier record count for a later one.
+    StaleConfirmation,
+    /// Rule 25: a region confirms a record while its hosts still use the larger portion.
+    ConfirmBeforeEnforced,
+    /// Rule 25: no region waits for one that the record has removed.
+    RemovedRegionIgnored,
+    /// Rule 25: the next record drops the time at which a removed region gave up its places.
+    DepartureForgotten,
+    /// Rule 25: a region that was added later uses its places as soon as it joins.
+    JoinWithPortion,
+    /// Rule 25: a raised portion applies to running windows, and to buckets at once.
+    RaiseBackdated,
+    /// Rule 25: a raised portion ignores the times of the confirmations.
+    OtherClocksIgnored,
+    /// Rule 25: the time of a confirmation ignores that a gate's clock may be ahead.
+    GateClocksIgnored,
 }
 
 impl Mutation {
     /// Every mutation.
-    pub const ALL: [Self; 45] = [
+    pub const ALL: [Self; 54] = [
         Self::GrowBeforeShrink,
         Self::ReuseBeforeWait,
         Self::TrustSession,
@@ -150,7 +168,33 @@ impl Mutation {
         Self::ForgetBeforeWait,
         Self::ForgetUnacknowledged,
         Self::IgnoredUsual,
+        Self::RaiseUnconfirmed,
+        Self::StaleConfirmation,
+        Self::ConfirmBeforeEnforced,
+        Self::RemovedRegionIgnored,
+        Self::DepartureForgotten,
+        Self::JoinWithPortion,
+        Self::RaiseBackdated,
+        Self::OtherClocksIgnored,
+        Self::GateClocksIgnored,
     ];
+
+    /// Returns true if the rule concerns portions, and so needs several regions.
+    #[must_use]
+    pub const fn concerns_regions(self) -> bool {
+        matches!(
+            self,
+            Self::RaiseUnconfirmed
+                | Self::StaleConfirmation
+                | Self::ConfirmBeforeEnforced
+                | Self::RemovedRegionIgnored
+                | Self::DepartureForgotten
+                | Self::JoinWithPortion
+                | Self::RaiseBackdated
+                | Self::OtherClocksIgnored
+                | Self::GateClocksIgnored
+        )
+    }
 
     /// Returns true if the rule concerns the partition table, and so needs gates.
     #[must_use]

@@ -10,7 +10,7 @@ use weir_model::{
     world::{Places, Portion, Region, WorldNews, WorldRecord},
 };
 
-use crate::rules::Rules;
+use crate::rules::{Mutation, Rules};
 
 /// The state of one fleet in a world. It is stored before anything of it is enforced or sent.
 ///
@@ -34,7 +34,11 @@ impl RegionState {
     #[must_use]
     pub fn join(fleet: FleetId, mut news: WorldNews, revision: u64, rules: Rules) -> Self {
         let own = news.record.region_of(fleet);
-        let places = own.map_or(Places::NONE, |region| region.founding_places);
+        let places = match own {
+            Some(region) if rules.breaks(Mutation::JoinWithPortion) => region.places,
+            Some(region) => region.founding_places,
+            None => Places::NONE,
+        };
         news.confirmations.clear();
         Self {
             fleet,
@@ -128,9 +132,7 @@ impl RegionState {
         {
             return;
         }
-        let is_newer = news.record.position() > self.record().position();
-        let was_waiting = is_newer || self.awaited().next().is_some();
-        if is_newer {
+        if news.record.position() > self.record().position() {
             self.accept(news.record.clone(), now_ms);
         }
         for (fleet, region) in &news.former {
@@ -143,11 +145,10 @@ impl RegionState {
             let known_ms = self.news.confirmations.entry(*fleet).or_default();
             *known_ms = *at_ms.max(known_ms);
         }
-        let lacks_places = self.portion.places != self.places();
-        if (was_waiting || lacks_places) && self.awaited().next().is_none() {
-            let confirmations = self.news.confirmations.values().copied();
-            let from_ms = confirmations.fold(self.earliest_ms(now_ms), u64::max);
-            self.portion.raise(self.places(), from_ms);
+        // A repeated raise changes nothing, unless the clock of the host that made the first was ahead.
+        if self.awaited().next().is_none() || self.rules.breaks(Mutation::RaiseUnconfirmed) {
+            self.portion
+                .raise(self.places(), self.raised_from_ms(now_ms));
         }
     }
 
@@ -155,18 +156,28 @@ impl RegionState {
     /// one with the revision `enforced`.
     pub fn confirm(&mut self, enforced: u64, now_ms: u64) {
         self.is_lowering &= enforced < self.portion.revision;
-        if !self.is_lowering {
-            let at_ms = self
-                .earliest_ms(now_ms)
-                .max(self.portion.confined_since_ms(self.places()));
-            self.news.confirmations.entry(self.fleet).or_insert(at_ms);
+        if self.news.confirmations.contains_key(&self.fleet) {
+            return;
+        }
+        let at_ms = self.earliest_ms(now_ms);
+        if self.portion.confined_since_ms(self.places()) > at_ms {
+            // The clock of the host that stored the record was ahead. All regions would wait for that time.
+            self.is_lowering |= self.portion.lower(self.places(), now_ms);
+        }
+        if !self.is_lowering || self.rules.breaks(Mutation::ConfirmBeforeEnforced) {
+            self.news.confirmations.insert(self.fleet, at_ms);
         }
     }
 
     fn accept(&mut self, record: WorldRecord, now_ms: u64) {
         let mut before = mem::replace(&mut self.news, record.into());
+        if self.rules.breaks(Mutation::StaleConfirmation) {
+            self.news.confirmations.clone_from(&before.confirmations);
+        }
         for (fleet, at_ms) in before.confirmations {
-            if before.former.remove(&fleet).is_some() {
+            if before.former.remove(&fleet).is_some()
+                && !self.rules.breaks(Mutation::DepartureForgotten)
+            {
                 self.last_departure_ms = self.last_departure_ms.max(at_ms);
             }
         }
@@ -181,6 +192,9 @@ impl RegionState {
                 record.region_of(*fleet).is_none() && !record.powered_off.contains(fleet)
             })
             .collect();
+        if self.rules.breaks(Mutation::RemovedRegionIgnored) {
+            self.news.former.clear();
+        }
         self.is_lowering |= self.portion.lower(self.places(), now_ms);
     }
 
@@ -189,10 +203,24 @@ impl RegionState {
         self.own().map_or(Places::NONE, |region| region.places)
     }
 
+    /// Returns the time from which no other region begins a window with places that the record gives to this fleet.
+    fn raised_from_ms(&self, now_ms: u64) -> u64 {
+        if self.rules.breaks(Mutation::RaiseBackdated) {
+            return 0;
+        }
+        let confirmations = self.news.confirmations.values().copied();
+        confirmations
+            .filter(|_| !self.rules.breaks(Mutation::OtherClocksIgnored))
+            .fold(self.earliest_ms(now_ms), u64::max)
+    }
+
     /// Returns a time that no gate of this fleet has reached, and from which the fleets that have left use nothing.
     fn earliest_ms(&self, now_ms: u64) -> u64 {
-        now_ms
-            .saturating_add(millis(MAX_CLOCK_SKEW))
-            .max(self.last_departure_ms)
+        let skew_ms = if self.rules.breaks(Mutation::GateClocksIgnored) {
+            0
+        } else {
+            millis(MAX_CLOCK_SKEW)
+        };
+        now_ms.saturating_add(skew_ms).max(self.last_departure_ms)
     }
 }
