@@ -4,7 +4,10 @@
 //! probability that a collision hides one is below n² / 2^65: 3 in 10^12 for ten thousand states, 1 in 400
 //! for three hundred million.
 
-use std::hash::{BuildHasher, Hash, Hasher};
+use std::{
+    collections::HashMap,
+    hash::{BuildHasher, Hash, Hasher},
+};
 
 const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
 const SEED: u64 = 0x243f_6a88_85a3_08d3;
@@ -72,4 +75,27 @@ pub fn fingerprint<T: Hash + ?Sized>(thing: &T) -> u64 {
     let mut hasher = Fingerprinter::default();
     thing.hash(&mut hasher);
     hasher.finish().max(1)
+}
+
+/// Values with numbers, so that states are small.
+pub(crate) struct Numbered<T> {
+    pub(crate) values: Vec<T>,
+    numbers: HashMap<u64, usize, ByFingerprint>,
+}
+
+impl<T> Numbered<T> {
+    pub(crate) fn new() -> Self {
+        Self {
+            values: Vec::new(),
+            numbers: HashMap::default(),
+        }
+    }
+
+    /// Returns the number of the value with this fingerprint.
+    pub(crate) fn number(&mut self, print: u64, value: T) -> usize {
+        *self.numbers.entry(print).or_insert_with(|| {
+            self.values.push(value);
+            self.values.len() - 1
+        })
+    }
 }

@@ -7,10 +7,11 @@
 //!
 //! A [`Scope`](scope::Scope) bounds a state space. [`explore`](explore::explore) visits all of it breadth
 //! first; [`walk`](walk::walk) takes random steps in scopes that are too large for that. [`gates`] has the
-//! scope of the partition table.
+//! scope of the partition table, and [`portions`] that of several regions.
 #![forbid(unsafe_code)]
 
 pub mod action;
+pub mod breadth_first;
 pub mod catalogue;
 mod choices;
 pub mod directed;
@@ -22,6 +23,7 @@ pub mod invariant;
 pub mod leader;
 pub mod machine;
 pub mod mutations;
+pub mod portions;
 pub mod scope;
 pub mod start;
 pub mod store;

@@ -6,11 +6,14 @@ use std::{process::ExitCode, time::Instant};
 use anyhow::{Result, bail};
 use clap::Parser;
 use serde_json::{Value, json};
+use weir_coord_core::rules::Rules;
 use weir_model_check::{
+    breadth_first::Explored,
     catalogue::{COMPLETE_SCOPES, DEEP_SCOPES, RANDOM_WALK_SCOPES},
     explore::{Bounds, explore},
     gates::{HandOverScope, explore_hand_over},
-    mutations::{find_broken_rule, find_second_owner},
+    mutations::{find_broken_rule, find_second_owner, find_shared_place},
+    portions::{self, explore_portions},
     scope::Scope,
     store::Store,
     trace::readable,
@@ -91,12 +94,10 @@ impl Model {
                 self.explore(&scope, &mut total);
             }
         }
-        if self
-            .scope
-            .as_ref()
-            .is_none_or(|name| name == HandOverScope::NAME)
-        {
-            explore_gates(&mut total);
+        for scope in small_scopes() {
+            if self.scope.as_ref().is_none_or(|name| name == scope.name) {
+                explore_small(&scope, &mut total);
+            }
         }
         let chosen: Vec<Scope> = RANDOM_WALK_SCOPES
             .into_iter()
@@ -134,15 +135,18 @@ impl Model {
         let Some(name) = &self.scope else {
             return Ok(());
         };
-        let all: Vec<Scope> = COMPLETE_SCOPES
+        let all: Vec<(&str, String)> = COMPLETE_SCOPES
             .into_iter()
             .chain(DEEP_SCOPES)
             .chain(RANDOM_WALK_SCOPES)
+            .map(|scope| (scope.name, scope.to_string()))
+            .chain(small_scopes().map(|scope| (scope.name, scope.bounds)))
             .collect();
-        if name != HandOverScope::NAME && !all.iter().any(|scope| scope.name == name) {
-            let lines = all.iter().map(|scope| format!("  {}: {scope}", scope.name));
-            let gates = format!("  {}: {}", HandOverScope::NAME, HandOverScope::FULL);
-            let lines: Vec<String> = lines.chain([gates]).collect();
+        if !all.iter().any(|(known, _)| known == name) {
+            let lines = Vec::from_iter(
+                all.iter()
+                    .map(|(name, bounds)| format!("  {name}: {bounds}")),
+            );
             bail!(
                 "no scope {name:?}; choose one of these:\n{}",
                 lines.join("\n")
@@ -223,6 +227,9 @@ impl Model {
         let rows = Defect::all().into_iter().filter(is_chosen).map(|broken| {
             let name = broken.name();
             let found = match broken {
+                Defect::Rule(mutation) if mutation.concerns_regions() => {
+                    find_shared_place(mutation)
+                }
                 Defect::Rule(mutation) if !broken.needs_gates() => {
                     find_broken_rule(mutation).map(|found| (found.to_string(), found.trace))
                 }
@@ -244,22 +251,45 @@ impl Model {
     }
 }
 
-fn explore_gates(total: &mut Total) {
-    let (begun, name, scope) = (Instant::now(), HandOverScope::NAME, HandOverScope::FULL);
-    let explored = explore_hand_over(scope, None);
+/// A scope with a model of its own.
+struct SmallScope {
+    name: &'static str,
+    bounds: String,
+    explore: fn() -> Explored,
+}
+
+fn small_scopes() -> [SmallScope; 2] {
+    [
+        SmallScope {
+            name: HandOverScope::NAME,
+            bounds: HandOverScope::FULL.to_string(),
+            explore: || explore_hand_over(HandOverScope::FULL, None),
+        },
+        SmallScope {
+            name: portions::NAME,
+            bounds: portions::BOUNDS.to_owned(),
+            explore: || explore_portions(Rules::ALL),
+        },
+    ]
+}
+
+fn explore_small(scope: &SmallScope, total: &mut Total) {
+    let begun = Instant::now();
+    let name = scope.name;
+    let explored = (scope.explore)();
     let (states, depth) = (explored.states, explored.depth);
     total.states += states;
     total.scopes.push(json!({
         "name": name,
-        "bounds": scope.to_string(),
+        "bounds": scope.bounds,
         "states": states,
         "depth": depth,
         "complete": explored.violation.is_none(),
     }));
     let seconds = begun.elapsed().as_secs_f64();
     eprintln!("{name:<14} {states:>11} states, {depth} steps deep ({seconds:.1} s)");
-    if let Some(steps) = explored.violation {
+    if let Some((broken, steps)) = explored.violation {
         total.violations += 1;
-        eprintln!("{}\n✗ G1: two gates count the partition", steps.join("\n"));
+        eprintln!("{}\n✗ {broken}", steps.join("\n"));
     }
 }

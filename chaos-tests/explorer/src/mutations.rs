@@ -7,10 +7,12 @@ use weir_gate_core::Mutation as GateMutation;
 use weir_sim::Defect;
 
 use crate::{
+    breadth_first::Explored,
     catalogue::RANDOM_WALK_SCOPES,
     directed::{DirectedResult, directed_run},
     explore::Violation,
     gates::{HandOverScope, explore_hand_over},
+    portions::{self, explore_portions},
     scope::Scope,
     walk::walk,
 };
@@ -112,13 +114,22 @@ pub fn find_second_owner(broken: Defect) -> Option<(String, String)> {
                 | GateMutation::CountAfterHandOver
         )
     );
-    let steps = keeps_one_owner
-        .then(|| explore_hand_over(HandOverScope::FULL, Some(broken)))?
-        .violation?;
+    let explored = keeps_one_owner.then(|| explore_hand_over(HandOverScope::FULL, Some(broken)))?;
+    describe(HandOverScope::NAME, explored)
+}
+
+/// Breaks a part of rule 25, and searches for a place that two regions use. Returns the name of the run, and its steps.
+#[must_use]
+pub fn find_shared_place(mutation: Mutation) -> Option<(String, String)> {
+    describe(portions::NAME, explore_portions(Rules::without(mutation)))
+}
+
+fn describe(scope: &str, explored: Explored) -> Option<(String, String)> {
+    let (broken, steps) = explored.violation?;
     let by = format!(
-        "model, scope {}, G1 after {} steps",
-        HandOverScope::NAME,
+        "model, scope {scope}, {} after {} steps",
+        broken.invariant,
         steps.len()
     );
-    Some((by, steps.join("\n")))
+    Some((by, format!("{}\n✗ {broken}", steps.join("\n"))))
 }

@@ -4,7 +4,7 @@ use weir_coord_core::rules::{Mutation, Rules};
 use weir_model_check::{
     catalogue::{COMPLETE_SCOPES, RANDOM_WALK_SCOPES},
     explore::{Bounds, explore},
-    mutations::find_second_owner,
+    mutations::{find_second_owner, find_shared_place},
     scope::Scope,
     store::Store,
     trace::readable,
@@ -81,6 +81,18 @@ fn broken_rules_give_a_partition_two_owners() {
             find_second_owner(Defect::Rule(mutation)).is_some(),
             "{mutation:?}"
         );
+    }
+}
+
+#[test]
+fn broken_rules_give_a_place_to_two_regions() {
+    for mutation in Mutation::ALL
+        .into_iter()
+        .filter(|one| one.concerns_regions())
+    {
+        let (_, trace) =
+            find_shared_place(mutation).unwrap_or_else(|| panic!("{mutation:?} is not found"));
+        assert!(trace.contains("✗ P1"), "{mutation:?}: {trace}");
     }
 }
 

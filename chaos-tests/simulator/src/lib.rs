@@ -7,6 +7,7 @@
 //! - [`oracle`] is independent of the protocol, and checks guarantee 1 at the receiver; [`figures`] measures
 //!   guarantees 2 and 3;
 //! - [`peers`] simulates servers that share request counters without a fleet;
+//! - [`regions`] runs several fleets with worldwide limits on one clock;
 //! - [`mutation`] breaks rules on purpose, and [`mutations`] proves that the oracle finds each;
 //! - [`directed`] has scripted runs for broken rules that random faults seldom reveal;
 //! - [`yardstick`] repeats published experiments;
@@ -33,6 +34,7 @@ pub mod mutations;
 pub mod network;
 pub mod oracle;
 pub mod peers;
+pub mod regions;
 pub mod run;
 pub mod settings;
 pub mod source;

@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// Successive policies of a fleet: the same limits with different budgets, floors and units.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Policies(Vec<PolicyDocument>);
 
 /// Properties of one policy, relative to the first.
@@ -80,6 +80,27 @@ impl Policies {
             limits[0].on_expiry = OnExpiry::Keep;
             document.policy.limits = limits.into();
         }
+    }
+
+    /// Returns a policy as a region has it, if all its limits are worldwide.
+    #[must_use]
+    pub fn portion_of(&self, version: PolicyVersion, percent: u32) -> Policy {
+        let mut policy = self.of(version).clone();
+        let limits = policy.limits.into_iter().map(|limit| Limit {
+            is_worldwide: true,
+            ..limit
+        });
+        policy.limits = limits.collect();
+        policy.with_portion(percent)
+    }
+
+    /// Adds a policy under the next version.
+    pub fn push(&mut self, policy: Policy) {
+        self.0.push(PolicyDocument {
+            version: PolicyVersion(self.last().0 + 1),
+            text: "".into(),
+            policy,
+        });
     }
 
     /// Returns one policy with one limit that prefers known sources. It has the default burst, and floors of 2 %

@@ -4,13 +4,14 @@
 use std::{process::ExitCode, sync::Mutex, thread, time::Instant};
 
 use anyhow::{Result, bail};
-use clap::{Parser, ValueEnum};
+use clap::{Parser, ValueEnum, builder::ArgPredicate};
 use weir_sim::{
     load::Pattern,
     mutation::Defect,
     mutations::table,
     peers::{Event, Network, Trial},
-    run::{Outcome, Summary, play_all},
+    regions::{self, Regions, RegionsTally, files::NAMES},
+    run::{Outcome, Summary, for_each_seed, outcome, play_all},
     settings::Settings,
     world::{
         World,
@@ -23,6 +24,8 @@ use weir_sim::{
 const DEFAULT_KNOWN_SOURCES: u32 = 1_000_000;
 /// Largest rate of a limit that is flooded for an hour. Such a run has 360 million packets.
 const MAX_RATE_FOR_HOURS: u64 = 1_000;
+/// Fewest hosts in a region. Faults remove hosts, and a region without any confirms no record.
+const MIN_HOSTS_IN_REGION: usize = 3;
 /// Longest run of servers without a fleet: an hour.
 const MAX_TICKS_OF_PEERS: u64 = 36_000;
 
@@ -45,7 +48,11 @@ struct Sim {
     #[arg(long, default_value = "all")]
     faults: FaultChoice,
     /// Hosts in a fleet
-    #[arg(long, default_value_t = 50)]
+    #[arg(
+        long,
+        default_value_t = 50,
+        default_value_if("regions", ArgPredicate::IsPresent, "3")
+    )]
     nodes: usize,
     /// Hosts with a gate; 0 leaves request limits out
     #[arg(long, default_value_t = 5)]
@@ -57,7 +64,11 @@ struct Sim {
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Ticks of 100 ms in a run
-    #[arg(long, default_value_t = 600)]
+    #[arg(
+        long,
+        default_value_t = 600,
+        default_value_if("regions", ArgPredicate::IsPresent, "300")
+    )]
     ticks: u64,
     /// Has no effect: terms commit by votes
     #[arg(long, hide = true)]
@@ -89,6 +100,9 @@ struct Sim {
     /// Simulate rate limit servers without a fleet: 1 to 5 of them, with copies and files
     #[arg(long, conflicts_with_all = ["nodes", "gates", "keys", "keep", "one_policy", "pattern", "broken", "mutations", "yardsticks", "floods", "digest"])]
     peers: bool,
+    /// Simulate 2 to 4 fleets with portions of worldwide limits. The defaults are then 3 hosts, all with gates, and 300 ticks
+    #[arg(long, value_name = "N", conflicts_with_all = ["gates", "keys", "keep", "mutations", "yardsticks", "floods", "peers"])]
+    regions: Option<usize>,
     /// Print a hash of all installed grants and admitted tokens. Builds that make the same decisions print
     /// the same hash
     #[arg(long)]
@@ -130,6 +144,9 @@ impl Sim {
             eprintln!("note: --by-zookeeper has no effect, since terms commit by votes");
         }
         let settings = self.settings(self.broken()?);
+        if let Some(count) = self.regions {
+            return self.play_regions(&settings, count);
+        }
         if self.log {
             return Ok(show_log(settings));
         }
@@ -146,10 +163,62 @@ impl Sim {
                 eprintln!("  {done} of {} runs", self.seeds);
             }
         });
-        let summary = Summary::of(&outcomes);
-        show(&summary, &outcomes, begun);
+        self.conclude(&Summary::of(&outcomes), &outcomes, begun)
+    }
+
+    /// Plays runs with several regions, and prints the sums over all their fleets.
+    fn play_regions(&self, settings: &Settings, count: usize) -> Result<bool> {
+        if !regions::COUNTS.contains(&count) || self.nodes < MIN_HOSTS_IN_REGION {
+            bail!(
+                "found {count} regions of {} hosts; choose {} to {} regions, with {MIN_HOSTS_IN_REGION} hosts or more",
+                self.nodes,
+                regions::COUNTS.start(),
+                regions::COUNTS.end()
+            );
+        }
+        let begun = Instant::now();
+        let threads = thread::available_parallelism().map_or(1, std::num::NonZero::get);
+        let seeds = if self.log { 1 } else { self.seeds };
+        let runs = for_each_seed(settings, seeds, threads, |settings| {
+            let seed = settings.seed;
+            let mut regions = Regions::new(settings, count);
+            regions.run();
+            for (fleet, name) in regions.fleets.iter().zip(NAMES) {
+                fleet.log.iter().for_each(|line| println!("{name} {line}"));
+            }
+            if let Some(violation) = &regions.violation {
+                eprintln!("✗ seed {seed}: {violation}\n  {}", self.replay(seed));
+            }
+            // These figures assume one budget for the whole run.
+            let fleets = regions.fleets.iter().map(|fleet| Outcome {
+                utilisation: None,
+                jain: None,
+                convergence_ticks: Vec::new(),
+                ..outcome(fleet)
+            });
+            (Vec::from_iter(fleets), regions.tally, regions.violation)
+        });
+        let outcomes = Vec::from_iter(runs.iter().flat_map(|(fleets, ..)| fleets.clone()));
+        let summary = Summary {
+            runs: seeds,
+            violations: runs
+                .iter()
+                .filter(|(.., violation)| violation.is_some())
+                .count() as u64,
+            regions: Some(
+                runs.iter()
+                    .fold(RegionsTally::default(), |sum, (_, tally, _)| sum + *tally),
+            ),
+            ..Summary::of(&outcomes)
+        };
+        self.conclude(&summary, &outcomes, begun)
+    }
+
+    /// Prints the results. Returns true if no run has a violation.
+    fn conclude(&self, summary: &Summary, outcomes: &[Outcome], begun: Instant) -> Result<bool> {
+        show(summary, outcomes, begun);
         if self.json {
-            println!("{}", serde_json::to_string(&summary)?);
+            println!("{}", serde_json::to_string(summary)?);
         } else if self.digest {
             println!("{}", summary.digest);
         }
@@ -189,9 +258,13 @@ impl Sim {
             FaultChoice::None => "none",
             FaultChoice::All => "all",
         };
+        let kind = match self.regions {
+            Some(count) => format!("--regions {count}"),
+            None => format!("--gates {}", self.gates),
+        };
         let mut command = format!(
-            "cargo xtask sim --faults {faults} --nodes {} --gates {} --ticks {} --seed {seed} --seeds 1 --log",
-            self.nodes, self.gates, self.ticks
+            "cargo xtask sim --faults {faults} --nodes {} {kind} --ticks {} --seed {seed} --seeds 1 --log",
+            self.nodes, self.ticks
         );
         if self.keys {
             command.push_str(" --keys");
@@ -387,6 +460,24 @@ fn show_log(settings: Settings) -> bool {
     world.oracle.violation.is_none()
 }
 
+fn show_regions(tally: &RegionsTally) {
+    eprintln!(
+        "{} admissions judged over all regions, {} excused; {} changes of portions: {} with other members, {} with \
+         another source; {} raises, {} of them during faults; {} cuts between regions, {} lost regions; \
+         {} runs excused from the full use of their portions by a wrong clock",
+        tally.worldwide_admissions,
+        tally.excused_admissions,
+        tally.changes_of_portions,
+        tally.changes_of_members,
+        tally.changes_of_source,
+        tally.raises,
+        tally.raises_during_faults,
+        tally.cuts_between_regions,
+        tally.lost_regions,
+        tally.excused_by_wrong_clock,
+    );
+}
+
 fn show(summary: &Summary, outcomes: &[Outcome], begun: Instant) {
     let total = |figure: fn(&Outcome) -> u64| outcomes.iter().map(figure).sum::<u64>();
     eprintln!(
@@ -426,6 +517,9 @@ fn show(summary: &Summary, outcomes: &[Outcome], begun: Instant) {
         gates.excused_by_removal,
         gates.excused_by_second_fleet,
     );
+    if let Some(regions) = &summary.regions {
+        return show_regions(regions);
+    }
     for pattern in Pattern::ALL {
         let of_pattern = outcomes.iter().filter(|outcome| outcome.pattern == pattern);
         let figures = of_pattern.filter_map(|outcome| outcome.utilisation);

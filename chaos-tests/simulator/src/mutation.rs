@@ -77,6 +77,15 @@ impl Defect {
         )
     }
 
+    /// Returns true if only the model can reveal it, since the clocks of two regions must differ by more than 2 s.
+    #[must_use]
+    pub const fn needs_model(self) -> bool {
+        matches!(
+            self,
+            Self::Rule(Mutation::OtherClocksIgnored | Mutation::DepartureForgotten)
+        )
+    }
+
     /// Returns the protocol rules that stay in force.
     #[must_use]
     pub fn rules(this: Option<Self>) -> Rules {

@@ -8,6 +8,7 @@ use crate::{
     directed::scenario,
     mutation::Defect,
     oracle::Violation,
+    regions::{self, Regions},
     settings::{STEP, Settings, TIMING},
     world::World,
 };
@@ -63,6 +64,11 @@ pub fn find_broken_rule(mutation: Mutation) -> Option<Detection> {
 /// Like [`find_broken_rule`], for anything that can be broken.
 #[must_use]
 pub fn find_defect(broken: Defect) -> Option<Detection> {
+    if let Defect::Rule(mutation) = broken
+        && mutation.concerns_regions()
+    {
+        return find_in_regions(mutation);
+    }
     if let Some(scenario) = scenario(broken) {
         return (1..=DIRECTED_SEEDS).find_map(|seed| found(scenario(seed, Some(broken)), true));
     }
@@ -75,6 +81,32 @@ pub fn find_defect(broken: Defect) -> Option<Detection> {
             });
             world.run();
             found(world, false)
+        })
+    })
+}
+
+fn find_in_regions(mutation: Mutation) -> Option<Detection> {
+    let directed = regions::directed::scenario(mutation);
+    let play = directed.unwrap_or(|seed, broken| {
+        let mut regions = Regions::new(
+            Settings {
+                broken,
+                ..Settings::rough(seed, 3, TICKS)
+            },
+            3,
+        );
+        regions.run();
+        regions
+    });
+    (1..=SEEDS).find_map(|seed| {
+        let regions = play(seed, Some(Defect::Rule(mutation)));
+        let violation = regions.violation?;
+        Some(Detection {
+            seed,
+            nodes: regions.fleets.iter().map(|fleet| fleet.hosts.len()).sum(),
+            is_directed: directed.is_some(),
+            tick: violation.at_ms / TIMING.tick.as_millis() as u64,
+            violation,
         })
     })
 }
@@ -102,7 +134,8 @@ pub struct Row {
 
 /// Breaks each rule and property, and returns the runs that find them. Calls `seen` for each row.
 pub fn table(mut seen: impl FnMut(&Row)) -> Vec<Row> {
-    let rows = Defect::all().into_iter().map(|broken| {
+    let defects = Defect::all().into_iter().filter(|one| !one.needs_model());
+    let rows = defects.map(|broken| {
         let row = Row {
             name: broken.name(),
             found: find_defect(broken),

@@ -44,6 +44,8 @@ pub(super) struct Receiver {
     pub(super) held: Amount,
     pub(super) level: f64,
     pub(super) arrived: f64,
+    /// Tokens that have arrived since the start.
+    pub(super) total: u64,
 }
 
 /// State of the oracle.
@@ -83,6 +85,7 @@ impl Oracle {
             held: Amount::ZERO,
             level: 0.0,
             arrived: 0.0,
+            total: 0,
         });
         Self {
             violation: None,
@@ -164,6 +167,7 @@ impl Oracle {
     /// Records the traffic of one limit on one host in this step.
     pub fn count(&mut self, limit: usize, host: usize, offered: u64, admitted: u64) {
         self.receivers[limit].arrived += admitted as f64;
+        self.receivers[limit].total += admitted;
         if limit == 0 {
             self.figures.count(host, offered, admitted);
         }

@@ -12,6 +12,7 @@ use crate::{
     faults::Faults,
     load::Pattern,
     oracle::Violation,
+    regions::RegionsTally,
     settings::Settings,
     world::{World, gates::oracle::Tally},
 };
@@ -100,6 +101,9 @@ pub struct Summary {
     /// Sums of the figures of the gates.
     #[serde(flatten)]
     pub requests: Tally,
+    /// Sums of the figures between regions, in runs with several.
+    #[serde(flatten)]
+    pub regions: Option<RegionsTally>,
     /// Hash of all installed grants and admitted tokens.
     pub digest: String,
 }
@@ -134,6 +138,7 @@ impl Summary {
             requests: outcomes
                 .iter()
                 .fold(Tally::default(), |sum, one| sum + one.requests),
+            regions: None,
             digest: format!("{:016x}", digest.value()),
         }
     }
@@ -147,8 +152,22 @@ pub fn play_all(
     threads: usize,
     seen: impl Fn(&Outcome) + Sync,
 ) -> Vec<Outcome> {
+    for_each_seed(settings, seeds, threads, |settings| {
+        let outcome = play(settings);
+        seen(&outcome);
+        outcome
+    })
+}
+
+/// Returns the results of `play` for `seeds` seeds in their order, beginning with that of the settings.
+pub fn for_each_seed<T: Send>(
+    settings: &Settings,
+    seeds: u64,
+    threads: usize,
+    play: impl Fn(Settings) -> T + Sync,
+) -> Vec<T> {
     let next = AtomicU64::new(0);
-    let mut outcomes: Vec<Outcome> = thread::scope(|scope| {
+    let mut outcomes: Vec<(u64, T)> = thread::scope(|scope| {
         let workers: Vec<_> = (0..threads.max(1))
             .map(|_| {
                 scope.spawn(|| {
@@ -163,8 +182,7 @@ pub fn play_all(
                             seed,
                             ..settings.clone()
                         });
-                        seen(&outcome);
-                        outcomes.push(outcome);
+                        outcomes.push((seed, outcome));
                     }
                 })
             })
@@ -174,6 +192,6 @@ pub fn play_all(
             .flat_map(|worker| worker.join().expect("a run does not panic"))
             .collect()
     });
-    outcomes.sort_by_key(|outcome| outcome.seed);
-    outcomes
+    outcomes.sort_by_key(|(seed, _)| *seed);
+    outcomes.into_iter().map(|(_, outcome)| outcome).collect()
 }

@@ -7,6 +7,7 @@ mod gates;
 mod kept;
 mod keys;
 mod peers;
+mod portions;
 mod recovery;
 mod regions;
 mod rough;

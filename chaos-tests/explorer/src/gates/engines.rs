@@ -13,30 +13,7 @@ use weir_model::{
     partition::{GateLease, GateReport, StoreId},
 };
 
-use crate::fingerprint::{ByFingerprint, fingerprint};
-
-/// Values with numbers, so that states are small.
-pub(super) struct Numbered<T> {
-    pub(super) values: Vec<T>,
-    numbers: HashMap<u64, usize, ByFingerprint>,
-}
-
-impl<T> Numbered<T> {
-    pub(super) fn new() -> Self {
-        Self {
-            values: Vec::new(),
-            numbers: HashMap::default(),
-        }
-    }
-
-    /// Returns the number of the value with this fingerprint.
-    pub(super) fn number(&mut self, print: u64, value: T) -> usize {
-        *self.numbers.entry(print).or_insert_with(|| {
-            self.values.push(value);
-            self.values.len() - 1
-        })
-    }
-}
+use crate::fingerprint::{ByFingerprint, Numbered, fingerprint};
 
 /// An input of an engine. Leases and messages are given by number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

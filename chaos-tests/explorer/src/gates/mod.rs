@@ -7,5 +7,5 @@ mod engines;
 mod search;
 mod world;
 
-pub use search::{GateExploration, explore_hand_over};
+pub use search::explore_hand_over;
 pub use world::HandOverScope;

@@ -11,8 +11,8 @@ use weir_model::{
 };
 use weir_sim::Defect;
 
-use super::engines::{Engines, Input, Numbered, node};
-use crate::fingerprint::fingerprint;
+use super::engines::{Engines, Input, node};
+use crate::fingerprint::{Numbered, fingerprint};
 
 const TIMING: Timing = Timing::DEFAULT;
 /// After one such step a gate is silent but has its lease. After two the lease has ended on every clock.

@@ -78,7 +78,10 @@ impl World {
             }
             self.oracle.receivers[number].held = total;
             let promised = self.oracle.receivers[number].promised;
-            if !total.fits(promised) {
+            if !total
+                .saturating_sub(self.rounding_of_portion())
+                .fits(promised)
+            {
                 let details = format!("{}: kernels hold {total:?} of {promised:?}", limit.name);
                 self.oracle.report_violation("I1", details);
             }
@@ -207,7 +210,7 @@ impl World {
     }
 
     /// Returns one unit of the coarsest policy for each host, in the finest units.
-    fn rounding(&self) -> Amount {
+    pub(super) fn rounding(&self) -> Amount {
         let units = (self.hosts.len() as u64) << (FINEST.fraction_bits - SCALE.fraction_bits);
         Amount {
             rate: UnitsPerSecond(units),

@@ -419,6 +419,7 @@ impl World {
                 self.send_to_leader(host, message);
             }
         }
+        self.follow_portion(host);
         let is_connected = self.reaches_zookeeper(host);
         let work = self.take_work(host);
         self.drive(host, |daemon, now| {

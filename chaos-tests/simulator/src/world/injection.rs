@@ -78,7 +78,7 @@ impl World {
         let is_newest = |host: &Host| host.policy() <= self.zookeeper.document;
         let is_next =
             self.zookeeper.document < self.policies.last() && self.hosts.iter().all(is_newest);
-        if self.rng.one_in(60 * rarity) && is_next {
+        if self.rng.one_in(60 * rarity) && is_next && self.region.is_none() {
             self.write_policy();
         }
         if self.rng.one_in(120 * rarity) {
@@ -151,7 +151,7 @@ impl World {
         }
     }
 
-    fn tell_leaders(&mut self, tell: impl Fn(&mut Member, Nanos)) {
+    pub(super) fn tell_leaders(&mut self, tell: impl Fn(&mut Member, Nanos)) {
         for host in 0..self.hosts.len() {
             if self.leads(host) && !self.is_paused(host) {
                 self.drive(host, |daemon, now| tell(&mut daemon.member, now));

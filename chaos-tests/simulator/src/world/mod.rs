@@ -7,6 +7,7 @@
 //! - [`checks`] checks the invariants in every step, independently of the protocol;
 //! - [`gates`] adds gates with request limits, their faults and their oracle;
 //! - [`floods`] sends single packets to a limit that prefers known sources, and checks its guarantees;
+//! - `region` enforces a portion of worldwide limits;
 //! - [`scenario`] has helpers for scripted runs.
 
 pub mod checks;
@@ -22,6 +23,7 @@ mod leader_work;
 pub mod measurement;
 mod member;
 mod recovery;
+pub(crate) mod region;
 pub mod scenario;
 pub mod sickness;
 mod strangers;
@@ -42,6 +44,7 @@ use weir_model::{
 use self::{
     floods::Floods,
     gates::state::{GateEvent, Gates},
+    region::Region,
     strangers::Stranger,
 };
 use crate::{
@@ -219,6 +222,8 @@ pub struct World {
     pub sources: Vec<Source>,
     /// Single packets, which replace the loads in a run with a flood.
     pub(crate) floods: Option<Box<Floods>>,
+    /// The fleet's part in a run with several regions.
+    pub(crate) region: Option<Box<Region>>,
     /// Gates.
     pub gates: Gates,
     /// Oracle.
@@ -235,7 +240,6 @@ impl World {
     /// Returns a fleet whose daemons start one after the other.
     #[must_use]
     pub fn new(settings: Settings) -> Self {
-        let mut rng = Rng::new(settings.seed);
         let mut policies = match settings.preferring_rate {
             Some(rate) => Policies::preferring(settings.nodes, rate),
             None => Policies::new(
@@ -249,6 +253,11 @@ impl World {
         if settings.keeps {
             policies.keep_first_limit();
         }
+        Self::with_policies(settings, policies)
+    }
+
+    fn with_policies(settings: Settings, policies: Policies) -> Self {
+        let mut rng = Rng::new(settings.seed);
         let sources = sources(&policies.of(PolicyVersion(1)).limits);
         let mut policy = policies.of(PolicyVersion(1)).clone();
         policy.limits = policies.leased(PolicyVersion(1)).to_vec().into();
@@ -305,6 +314,7 @@ impl World {
             policies,
             sources,
             floods: None,
+            region: None,
             loads,
             hosts,
             log: VecDeque::new(),

@@ -131,6 +131,23 @@ impl World {
         expires.is_some_and(|end| self.local(host) < end && end != Nanos::NEVER)
     }
 
+    /// Returns the part of a rate of the first limit that the running members can get, in the finest units.
+    pub(crate) fn usable_rate(&self, rate: u64) -> u64 {
+        // Hosts that were replaced keep their floors, and the operator may have drained all others.
+        let members = self.zookeeper.roster.members.iter();
+        let (running, gone): (Vec<_>, Vec<_>) =
+            members.partition(|member| self.host_of(member.node).is_some());
+        let has_takers = running.iter().any(|member| !member.is_drained);
+        let limit = &self.policies.of(self.zookeeper.in_force.version).limits[0];
+        let floors = gone.iter().map(|member| member.floor(limit));
+        let reserved = floors.map(|floor| floor.rescaled_up(limit.scale, FINEST).rate.0);
+        if has_takers {
+            rate.saturating_sub(reserved.sum())
+        } else {
+            0
+        }
+    }
+
     /// Returns the budget in use, if a quarter of it has been idle for too long.
     fn idle_budget(&mut self) -> Option<String> {
         let version = self.zookeeper.in_force.version;
@@ -144,17 +161,9 @@ impl World {
             effective.rescaled_up(limit.scale, FINEST).rate.0
         });
         let held: u64 = held.sum();
-        // Hosts that were replaced keep their floors, and the operator may have drained all others.
-        let members = self.zookeeper.roster.members.iter();
-        let (running, gone): (Vec<_>, Vec<_>) =
-            members.partition(|member| self.host_of(member.node).is_some());
-        let has_takers = running.iter().any(|member| !member.is_drained);
-        let limit = &self.policies.of(version).limits[0];
-        let floors = gone.iter().map(|member| member.floor(limit));
-        let reserved = floors.map(|floor| floor.rescaled_up(limit.scale, FINEST).rate.0);
-        let budget = budget.saturating_sub(reserved.sum());
+        let budget = self.usable_rate(budget);
         let figures = &mut self.oracle.figures;
-        figures.poor_ticks = match has_takers && held < budget / 4 * 3 {
+        figures.poor_ticks = match held < budget / 4 * 3 {
             true => figures.poor_ticks + 1,
             false => 0,
         };

@@ -16,13 +16,13 @@ const MEMORY: Duration = Duration::from_secs(15);
 /// A request of a client.
 #[derive(Clone, Copy, Debug)]
 pub struct Request {
-    pub(super) customer: Customer,
+    pub(crate) customer: Customer,
     pub(super) charge: Charge,
     /// Its true cost. The client settles the difference to the charge after the answer.
     pub(super) cost: u64,
     /// True if it is such a difference, which counts also beyond the limit.
     pub(super) is_afterwards: bool,
-    pub(super) at: Nanos,
+    pub(crate) at: Nanos,
     /// The end of the latest window, and the hits that answers had confirmed in it before this request.
     pub(super) confirmed: (u64, u64),
     /// Its round, if it is for a limit with minimums.
@@ -35,14 +35,14 @@ impl Request {
     }
 
     /// Returns the hits that stay counted if it is admitted.
-    pub(super) fn kept(&self) -> u64 {
+    pub(crate) fn kept(&self) -> u64 {
         self.hits().min(self.cost)
     }
 }
 
 /// The admissions of one key, without refunded hits.
 #[derive(Debug, Default)]
-pub(super) struct Account {
+pub(crate) struct Account {
     /// The times and hits of recent requests, in the order of these times.
     recent: VecDeque<(Nanos, u64)>,
     /// Admitted hits by the end of their window.
@@ -66,7 +66,7 @@ impl Account {
     /// `allowed` returns for its start.
     ///
     /// An owner decides between request and answer, so all these decisions lie within the span.
-    pub(super) fn add_to_bucket(
+    pub(crate) fn add_to_bucket(
         &mut self,
         request: &Request,
         now: Nanos,
@@ -87,7 +87,7 @@ impl Account {
     }
 
     /// Adds hits to a window, and returns its sum.
-    pub(super) fn add_to_window(&mut self, end_s: u64, hits: u64) -> u64 {
+    pub(crate) fn add_to_window(&mut self, end_s: u64, hits: u64) -> u64 {
         let sum = self.windows.entry(end_s).or_default();
         *sum += hits;
         *sum

@@ -13,7 +13,7 @@
 //!
 //! The oracle uses no arithmetic of `weir-gate-core`. Its checks are G1 to G11 in `docs/internals/protocol.md`.
 
-mod accounts;
+pub(crate) mod accounts;
 mod checks;
 mod churn;
 mod disk;

@@ -18,21 +18,21 @@ pub(super) const RECOVERY_TIME: Duration = Duration::from_secs(1);
 /// The time after a failure's commit in which its new owner may begin to count.
 const FAILURE_REACH: Duration = Duration::from_secs(5);
 /// The greatest speed of a gate's clock.
-const CLOCK_SPEED: f64 = 1.001;
+pub(crate) const CLOCK_SPEED: f64 = 1.001;
 /// The part of an elastic limit that may be admitted, with its excess.
 const WITH_EXCESS: f64 = 1.1;
 /// A step of a strict limit is one part in this number.
 const STEP_DIVISOR: u64 = 100;
 
 /// A failed check, and the observed values.
-pub(super) type Finding = (&'static str, String);
+pub(crate) type Finding = (&'static str, String);
 
 /// An answer that leaves a gate.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Answer {
-    pub(super) request: Request,
-    pub(super) outcome: Outcome,
-    pub(super) at: Nanos,
+pub(crate) struct Answer {
+    pub(crate) request: Request,
+    pub(crate) outcome: Outcome,
+    pub(crate) at: Nanos,
     pub(super) gate: GateId,
     /// The number of gates in that gate's table, and its wall clock.
     pub(super) gates: u32,
@@ -364,8 +364,10 @@ impl RequestOracle {
                         format!("{hits} hits are admitted in the window until {end_s}"),
                     ));
                 }
-                // The window of an admission is the present one on some gate's clock.
-                if end_s.abs_diff(answer.unix.as_secs() + length / 2) > length / 2 + 10 {
+                // The window of an admission is the present one on some gate's clock. A stopped gate responds late.
+                let present_s = answer.unix.as_secs() + length / 2;
+                let asked_s = present_s - (*now - request.at).as_secs();
+                if end_s.abs_diff(end_s.clamp(asked_s, present_s)) > length / 2 + 10 {
                     return Err((
                         "G3",
                         format!("a hit is admitted in the window until {end_s}"),

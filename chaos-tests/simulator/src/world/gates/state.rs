@@ -125,7 +125,7 @@ pub(super) struct File {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct GateHost {
     /// The lead of its wall clock.
-    pub(super) skew: Duration,
+    pub(crate) skew: Duration,
     /// The time from which a gate is started if none runs.
     pub(crate) starts_at: Nanos,
     pub(super) disk_fails_until: Nanos,
@@ -158,7 +158,7 @@ pub struct Gates {
     /// The oracle.
     pub oracle: RequestOracle,
     /// The customer that sends most requests for now.
-    pub(super) busiest: Customer,
+    pub(crate) busiest: Customer,
     pub(crate) hosts: Vec<GateHost>,
     pub(super) files: BTreeMap<StoreId, File>,
     /// Pairs of hosts whose gates cannot reach each other, and the end of that.

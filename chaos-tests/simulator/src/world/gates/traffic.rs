@@ -6,7 +6,7 @@ use weir_gate_core::{Decision, GateId, Limit, Outcome, Receipt, Ticket, Verdict}
 
 use super::{
     accounts::Request,
-    limits::{Customer, PLAIN_LIMITS, USED_PARTITIONS},
+    limits::{Customer, PLAIN_LIMITS, USED_PARTITIONS, WORLDWIDE_LIMITS},
     oracle::Answer,
     state::{GateEvent, Stage},
 };
@@ -51,22 +51,33 @@ impl World {
                 _ => hits,
             };
             self.ask_gate(gate, customer, hits, cost);
-            if number == 0 {
+            if number == 0 && self.region.is_none() {
                 self.send_shared_request(gate);
             }
         }
     }
 
     fn random_customer(&mut self) -> Customer {
+        let limits = match self.region {
+            Some(_) => WORLDWIDE_LIMITS,
+            None => 0..PLAIN_LIMITS,
+        };
         Customer {
-            limit: self.gates.rng.index(PLAIN_LIMITS),
+            limit: limits.start + self.gates.rng.index(limits.len()),
             partition: self.gates.rng.index(USED_PARTITIONS),
         }
     }
 
     /// Sends a gate a request that takes `hits`, and turns out to have `cost`.
     pub fn ask_gate(&mut self, gate: GateId, customer: Customer, hits: u64, cost: u64) {
-        let charge = customer.charge(hits, self.gates.process(gate).is_lowered);
+        let process = &self.gates.processes[&gate];
+        let mut charge = customer.charge(hits, process.is_lowered);
+        if let Some(region) = &self.region {
+            charge = charge.dealt(
+                Some(&region.copies[process.host]),
+                self.gate_time(process.host).unix,
+            );
+        }
         let request = self.gates.oracle.open(customer, charge, cost, self.now);
         self.submit(gate, request);
     }
@@ -138,6 +149,10 @@ impl World {
         }
         if outcome.verdict != Verdict::Within || request.is_afterwards {
             return;
+        }
+        if let Some(region) = &mut self.region {
+            let is_excused = self.gates.oracle.histories[request.customer.partition].is_excused;
+            region.admissions.push((answer, is_excused));
         }
         let is_slot = matches!(request.charge.limit, Limit::Slots { .. });
         if is_slot {

@@ -1,0 +1,80 @@
+//! Scripted runs in which most places move from `us` to `eu` at the worst time.
+
+use std::time::Duration;
+
+use weir_coord_core::rules::Mutation;
+use weir_model::health::MAX_CLOCK_SKEW;
+
+use super::Regions;
+use crate::{mutation::Defect, settings::Settings, world::gates::limits::Customer};
+
+const US: usize = 0;
+const EU: usize = 1;
+/// The time in which the fleets form. A window begins at its end.
+const FORMATION: Duration = Duration::from_secs(9);
+
+/// A scripted run: takes a seed and the rule to break, if any.
+pub type Scenario = fn(u64, Option<Defect>) -> Regions;
+
+/// Returns the scripted run that reveals this broken rule, if there is one.
+#[must_use]
+pub fn scenario(mutation: Mutation) -> Option<Scenario> {
+    match mutation {
+        Mutation::GateClocksIgnored => Some(change_at_window_start),
+        Mutation::RaiseBackdated => Some(burst_spent_before_move),
+        _ => None,
+    }
+}
+
+/// Returns two quiet regions. In `us`, the clock of the host that owns the counters is 2 s ahead of all others.
+fn regions(seed: u64, broken: Option<Defect>) -> Regions {
+    let mut regions = Regions::with_portions(
+        Settings {
+            broken,
+            ..Settings::calm(seed, 3, 0)
+        },
+        &[90, 10],
+    );
+    for fleet in &mut regions.fleets {
+        fleet.gates.is_operated = false;
+        fleet.gates.requests_per_step = 0;
+        fleet
+            .gates
+            .hosts
+            .iter_mut()
+            .for_each(|host| host.skew = Duration::ZERO);
+    }
+    regions.run_for(FORMATION);
+    let us = &mut regions.fleets[US];
+    for gate in us.owners(0) {
+        let host = us.gates.process(gate).host;
+        us.gates.hosts[host].skew = MAX_CLOCK_SKEW;
+    }
+    regions
+}
+
+/// Both regions spend each window's quota at once. Twelve seeds move the change through a window, and so over its
+/// start on both clocks.
+fn change_at_window_start(seed: u64, broken: Option<Defect>) -> Regions {
+    let mut regions = regions(seed, broken);
+    regions
+        .greedy
+        .extend([US, EU].map(|region| (region, Customer::of("world window", 0))));
+    regions.run_for(Duration::from_millis(250 * (seed % 12)));
+    regions.apply(US, &[10, 90]);
+    regions.run_for(Duration::from_secs(8));
+    regions
+}
+
+/// `us` spends its burst just before the change. `eu` keeps its bucket full, for a time that the seed chooses.
+fn burst_spent_before_move(seed: u64, broken: Option<Defect>) -> Regions {
+    let mut regions = regions(seed, broken);
+    let customer = Customer::of("world rate", 0);
+    regions.greedy.push((US, customer));
+    regions.run_for(Duration::from_millis(100));
+    regions.apply(US, &[10, 90]);
+    regions.run_for(Duration::from_millis(650 * (seed % 12)));
+    regions.greedy.push((EU, customer));
+    regions.run_for(Duration::from_secs(3));
+    regions
+}

@@ -1,0 +1,71 @@
+//! The network between regions. With faults it loses, delays and repeats messages.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use weir_model::{Nanos, PolicyVersion, world::WorldNews};
+
+use super::files::NAMES;
+use crate::rng::Rng;
+
+/// The delay of each region's uplink. The first three have round trips of 80, 160 and 240 ms.
+const UPLINKS_MS: [u64; NAMES.len()] = [0, 40, 80, 40];
+/// Maximum further delay of a late message.
+const MAX_LATENESS_MS: u64 = 10_000;
+
+/// One half of an exchange.
+#[derive(Clone, Debug)]
+pub(super) struct Message {
+    pub(super) from: usize,
+    pub(super) to: usize,
+    pub(super) is_response: bool,
+    pub(super) news: WorldNews,
+    /// The version of the limits file, if the sender is the source.
+    pub(super) numbers: Option<PolicyVersion>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Links {
+    has_faults: bool,
+    /// The end of the cut of each direction.
+    cut_until: [[Nanos; NAMES.len()]; NAMES.len()],
+    /// Messages by their arrival and their number.
+    in_flight: BTreeMap<(Nanos, u64), Message>,
+    sent: u64,
+}
+
+impl Links {
+    pub(super) fn new(has_faults: bool) -> Self {
+        Self {
+            has_faults,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn cut(&mut self, from: usize, to: usize, until: Nanos) {
+        self.cut_until[from][to] = until.max(self.cut_until[from][to]);
+    }
+
+    pub(super) fn send(&mut self, message: Message, now: Nanos, rng: &mut Rng) {
+        if now < self.cut_until[message.from][message.to] {
+            return;
+        }
+        let arrival =
+            now + Duration::from_millis(UPLINKS_MS[message.from] + UPLINKS_MS[message.to]);
+        if self.has_faults && rng.one_in(10) {
+            self.schedule(arrival + rng.up_to_ms(MAX_LATENESS_MS), message.clone());
+        }
+        if !self.has_faults || !rng.one_in(10) {
+            self.schedule(arrival, message);
+        }
+    }
+
+    pub(super) fn next_arrival(&mut self, now: Nanos) -> Option<Message> {
+        let first = self.in_flight.first_entry()?;
+        (first.key().0 <= now).then(|| first.remove())
+    }
+
+    fn schedule(&mut self, arrival: Nanos, message: Message) {
+        self.sent += 1;
+        self.in_flight.insert((arrival, self.sent), message);
+    }
+}

@@ -1,0 +1,237 @@
+//! Two to four fleets on one clock, each with a portion of worldwide limits (rule 25).
+//!
+//! | file | content |
+//! | --- | --- |
+//! | `files.rs` | names, identities and regions files |
+//! | `links.rs` | the network between regions |
+//! | `operator.rs` | faults between regions, and changes of portions, numbers, members and source |
+//! | `oracle.rs` | I1, I7, G2 and G3 over all regions; each fleet's own oracle runs too |
+//! | `recovery.rs` | the repair, after which each region has and uses its portion |
+//! | `directed.rs` | scripted runs |
+
+pub mod directed;
+pub mod files;
+mod links;
+mod operator;
+mod oracle;
+mod recovery;
+
+use std::{ops::RangeInclusive, time::Duration};
+
+use weir_coord_core::world::RegionState;
+use weir_model::{Nanos, time::millis, world::MIN_REGIONS};
+
+pub use self::oracle::RegionsTally;
+use self::{
+    files::{NAMES, fleet_id, founded},
+    links::{Links, Message},
+    oracle::RegionsOracle,
+};
+use crate::{
+    mutation::Defect,
+    oracle::Violation,
+    rng::Rng,
+    settings::{START_TIME, STEP, Settings, TIMING},
+    world::{
+        World,
+        gates::{limits::Customer, oracle::Finding},
+    },
+};
+
+/// The numbers of regions that a run can have.
+pub const COUNTS: RangeInclusive<usize> = MIN_REGIONS..=NAMES.len();
+/// The time between two exchanges of a leader with another region, as in `weir-node`.
+const EXCHANGE_PAUSE: Duration = Duration::from_millis(200);
+
+/// The fleets of all regions, and the links between them.
+#[derive(Debug)]
+pub struct Regions {
+    /// The fleets, in the order of [`NAMES`].
+    pub fleets: Vec<World>,
+    /// The first violation, in a fleet or between them. It ends the run.
+    pub violation: Option<Violation>,
+    /// The figures of the run.
+    pub tally: RegionsTally,
+    settings: Settings,
+    now: Nanos,
+    rng: Rng,
+    links: Links,
+    oracle: RegionsOracle,
+    /// The region that is gone for good.
+    lost: Option<usize>,
+    /// Customers that send a request to a region in every step.
+    greedy: Vec<(usize, Customer)>,
+}
+
+impl Regions {
+    /// Returns regions whose portions the seed chooses. Each has the hosts of `settings`, all with gates.
+    #[must_use]
+    pub fn new(settings: Settings, count: usize) -> Self {
+        let percents =
+            operator::random_percents(&Vec::from_iter(0..count), &mut Rng::new(!settings.seed));
+        Self::with_portions(settings, &percents[..count])
+    }
+
+    fn with_portions(settings: Settings, percents: &[u32]) -> Self {
+        let mut rng = Rng::new(settings.seed);
+        let record = founded(percents);
+        let fleets = (0..percents.len()).map(|region| {
+            let state = RegionState::join(
+                fleet_id(region),
+                record.clone().into(),
+                1,
+                Defect::rules(settings.broken),
+            );
+            let own = Settings {
+                seed: rng.below(u64::MAX),
+                gates: settings.nodes,
+                ..settings.clone()
+            };
+            let mut fleet = World::in_region(own, state);
+            // A change needs all fleets to work, so together they get about the faults of one.
+            fleet.faults.rarity *= percents.len() as u64;
+            fleet
+        });
+        Self {
+            fleets: fleets.collect(),
+            violation: None,
+            tally: RegionsTally::default(),
+            now: START_TIME,
+            links: Links::new(settings.faults),
+            oracle: RegionsOracle::default(),
+            lost: None,
+            greedy: Vec::new(),
+            rng,
+            settings,
+        }
+    }
+
+    /// Runs to the end or to the first violation. Faults are then repaired, and the regions have to recover.
+    pub fn run(&mut self) {
+        for _ in 0..self.settings.ticks {
+            self.run_for(TIMING.tick);
+            if self.violation.is_some() {
+                return;
+            }
+            self.disturb();
+        }
+        if let Err(details) = self.recover() {
+            self.report(("P2", details));
+        }
+    }
+
+    fn run_for(&mut self, duration: Duration) {
+        let end = self.now + duration;
+        while self.now < end && self.violation.is_none() {
+            self.step();
+        }
+    }
+
+    fn step(&mut self) {
+        for region in self.living() {
+            let fleet = &mut self.fleets[region];
+            fleet.run_until(self.now);
+            if let Some(Violation { what, details, .. }) = fleet.oracle.violation.clone() {
+                return self.report((what, format!("in {}: {details}", NAMES[region])));
+            }
+        }
+        self.send_greedy_requests();
+        if let Err(finding) = self
+            .oracle
+            .check_step(&mut self.fleets, self.lost, &mut self.tally)
+        {
+            return self.report(finding);
+        }
+        while let Some(message) = self.links.next_arrival(self.now) {
+            self.deliver(&message);
+        }
+        if millis(self.now - START_TIME).is_multiple_of(millis(EXCHANGE_PAUSE)) {
+            self.living()
+                .for_each(|region| self.begin_exchanges(region));
+        }
+        self.now = self.now + STEP;
+    }
+
+    fn living(&self) -> impl Iterator<Item = usize> + use<> {
+        let lost = self.lost;
+        (0..self.fleets.len()).filter(move |region| lost != Some(*region))
+    }
+
+    fn state(&self, region: usize) -> &RegionState {
+        &self.fleets[region].region().state
+    }
+
+    /// Returns the host that leads a region and reaches its ZooKeeper.
+    fn leader(&self, region: usize) -> Option<usize> {
+        let fleet = &self.fleets[region];
+        fleet.leader().filter(|host| fleet.can_store(*host))
+    }
+
+    fn begin_exchanges(&mut self, from: usize) {
+        for to in self.living() {
+            if self.leader(from).is_some()
+                && self
+                    .state(from)
+                    .others()
+                    .any(|other| other.name == NAMES[to])
+            {
+                self.send(from, to, false);
+            }
+        }
+    }
+
+    fn send(&mut self, from: usize, to: usize, is_response: bool) {
+        let region = self.fleets[from].region();
+        let message = Message {
+            from,
+            to,
+            is_response,
+            news: region.state.news().clone(),
+            numbers: region.state.is_source().then_some(region.numbers),
+        };
+        self.links.send(message, self.now, &mut self.rng);
+    }
+
+    /// Passes a request to any node of a region, and a response to its leader.
+    fn deliver(&mut self, message: &Message) {
+        let host = match message.is_response {
+            true => self.leader(message.to),
+            false => Some(self.rng.index(self.settings.nodes)),
+        };
+        let fleet = &mut self.fleets[message.to];
+        let Some(host) =
+            host.filter(|host| self.lost != Some(message.to) && fleet.can_store(*host))
+        else {
+            return;
+        };
+        let before = fleet.region().state.portion().places;
+        fleet.store_news(host, &message.news);
+        let region = fleet.region_mut();
+        region.numbers = region.numbers.max(message.numbers.unwrap_or_default());
+        if !before.includes(region.state.portion().places) {
+            self.tally.raises += 1;
+            self.tally.raises_during_faults += u64::from(fleet.settings.faults);
+        }
+        if !message.is_response {
+            self.send(message.to, message.from, true);
+        }
+    }
+
+    fn send_greedy_requests(&mut self) {
+        for &(region, customer) in &self.greedy {
+            let fleet = &mut self.fleets[region];
+            if let Some(&gate) = fleet.owners(customer.partition).first() {
+                fleet.ask_gate(gate, customer, 1, 1);
+            }
+        }
+    }
+
+    fn report(&mut self, (what, details): Finding) {
+        let at_ms = millis(self.now - START_TIME);
+        self.violation.get_or_insert(Violation {
+            what,
+            at_ms,
+            details,
+        });
+    }
+}

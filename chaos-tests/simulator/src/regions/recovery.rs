@@ -1,0 +1,185 @@
+//! P2: after the repair of all faults, each region has the portion of the highest record, and uses it.
+
+use std::time::Duration;
+
+use weir_gate_core::Limit;
+use weir_model::world::Places;
+
+use super::{
+    Regions,
+    files::{NAMES, fleet_id},
+    links::Links,
+};
+use crate::{
+    limit::FINEST,
+    load::{Load, Pattern},
+    settings::{RECOVERY_TICKS, TIMING},
+    world::gates::limits::Customer,
+};
+
+/// Ticks in which the regions have to settle: the fleets recover, and then complete a change.
+const SETTLING_TICKS: u64 = 2 * RECOVERY_TICKS;
+/// The time after a raise from which its places count for a bucket: twice the clocks' skew, and two fillings.
+const RAISE_DELAY: Duration = Duration::from_secs(8);
+/// The time for which the use is measured. It includes the start of a window, and the time to spend its quota.
+const MEASURED: Duration = Duration::from_secs(4);
+/// The least part of its packets that a region has to admit.
+const MIN_USE: f64 = 0.98;
+/// A demand above every budget, in tokens a second.
+const FLOOD: u64 = 100_000;
+
+impl Regions {
+    /// Repairs all faults. Returns what is missing if the regions do not recover.
+    pub(super) fn recover(&mut self) -> Result<(), String> {
+        self.links = Links::new(false);
+        for region in self.living() {
+            let fleet = &mut self.fleets[region];
+            fleet.repair_faults();
+            fleet
+                .gates
+                .processes
+                .values_mut()
+                .for_each(|gate| gate.is_lowered = false);
+            fleet.loads[0] = Load::new(Pattern::Steady, fleet.hosts.len(), FLOOD);
+        }
+        self.settle()?;
+        self.run_for(RAISE_DELAY);
+        self.check_use()
+    }
+
+    fn settle(&mut self) -> Result<(), String> {
+        for _ in 0..SETTLING_TICKS {
+            self.run_for(TIMING.tick);
+            if self.violation.is_some() || self.unsettled().is_none() {
+                break;
+            }
+            self.declare_lost_region();
+        }
+        self.unsettled().map_or(Ok(()), |region| {
+            Err(format!(
+                "{} has not settled: {:?}",
+                NAMES[region],
+                self.state(region)
+            ))
+        })
+    }
+
+    /// Applies a file with `--powered-off` if the highest record lacks that, as an operator has to.
+    fn declare_lost_region(&mut self) {
+        let members = self
+            .living()
+            .filter(|region| self.state(*region).own().is_some());
+        let ahead = members.max_by_key(|region| self.state(*region).record().position());
+        if let Some(region) = ahead.filter(|region| self.expects_lost_region(*region)) {
+            self.apply_random_file(region);
+        }
+    }
+
+    fn expects_lost_region(&self, region: usize) -> bool {
+        let mut others = self.state(region).others();
+        self.lost
+            .is_some_and(|lost| others.any(|other| other.fleet == Some(fleet_id(lost))))
+    }
+
+    /// Returns a region that lacks a leader or an owner, or has other places than those of the highest record.
+    fn unsettled(&self) -> Option<usize> {
+        let records = self.living().map(|region| self.state(region).record());
+        let highest = records.max_by_key(|record| record.position())?;
+        self.living().find(|&region| {
+            let state = self.state(region);
+            let own = highest.region_of(fleet_id(region));
+            let fleet = &self.fleets[region];
+            // The last member of a fleet cannot be removed.
+            let is_shrinking =
+                !fleet.removals.is_empty() && fleet.zookeeper.roster.members.len() > 1;
+            self.leader(region).is_none()
+                || fleet.owners(0).is_empty()
+                || is_shrinking
+                || state.is_lowering()
+                || state.portion().places != own.map_or(Places::NONE, |own| own.places)
+                || (own.is_some() && self.expects_lost_region(region))
+        })
+    }
+
+    /// Floods all regions, and checks that each admits its part of a packet limit, a quota and a rate.
+    fn check_use(&mut self) -> Result<(), String> {
+        for region in self.living() {
+            self.fleets[region].gates.requests_per_step = 0;
+            self.greedy
+                .extend(["world window", "world rate"].map(|name| (region, Customer::of(name, 0))));
+        }
+        self.oracle.used.clear();
+        let before = Vec::from_iter(
+            self.fleets
+                .iter()
+                .map(|fleet| fleet.oracle.receivers[0].total),
+        );
+        self.run_for(MEASURED);
+        if self.violation.is_some() {
+            return Ok(());
+        }
+        for region in self.living() {
+            self.check_packet_use(region, before[region])?;
+        }
+        if self
+            .fleets
+            .iter()
+            .any(|fleet| fleet.region().has_misdated_confirmation)
+        {
+            self.tally.excused_by_wrong_clock += 1;
+            return Ok(());
+        }
+        self.greedy
+            .iter()
+            .try_for_each(|&(region, customer)| self.check_request_use(region, customer))
+    }
+
+    fn check_packet_use(&self, region: usize, admitted_before: u64) -> Result<(), String> {
+        let fleet = &self.fleets[region];
+        let whole = fleet
+            .region()
+            .whole
+            .budget(fleet.region().numbers, 0)
+            .rate
+            .0;
+        let rate = whole * u64::from(self.state(region).portion().places.percent()) / 100;
+        let usable = fleet.usable_rate(rate) as f64 / f64::from(1_u32 << FINEST.fraction_bits);
+        let due = usable * MEASURED.as_secs_f64();
+        let admitted = fleet.oracle.receivers[0].total - admitted_before;
+        if (admitted as f64) < due * MIN_USE {
+            return Err(format!(
+                "{} admits {admitted} of its {due:.0} packets",
+                NAMES[region]
+            ));
+        }
+        Ok(())
+    }
+
+    fn check_request_use(&self, region: usize, customer: Customer) -> Result<(), String> {
+        let limit = customer.limit();
+        let places = self.state(region).portion().places;
+        let part = u64::from(places.deal(limit.larger.size(), customer.first_place()));
+        let due = match limit.larger {
+            // The last token may be incomplete.
+            Limit::Bucket { tokens, burst, .. } => {
+                (part * u64::from(tokens.get()) * MEASURED.as_secs() / u64::from(burst))
+                    .saturating_sub(1)
+            }
+            _ => part,
+        };
+        let windows = self
+            .oracle
+            .used
+            .range((region, customer, 0)..=(region, customer, u64::MAX));
+        let admitted = windows.map(|(_, hits)| *hits).max().unwrap_or(0);
+        if admitted < due {
+            return Err(format!(
+                "{}: {} admits {admitted} of its {due} hits, with {:?}",
+                limit.name,
+                NAMES[region],
+                self.state(region).portion()
+            ));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,219 @@
+//! A fleet as one of several regions: its daemons put the portion in force, and confirm records (rule 25).
+//!
+//! The znode with the region's state outlives a loss of ZooKeeper's data, as if the newest copy were stored again first.
+
+use std::time::Duration;
+
+use weir_coord_core::{leader::PortionDelay, world::RegionState};
+use weir_model::{
+    Amount, NodeId, PolicyVersion,
+    time::millis,
+    world::{Portion, WorldNews},
+};
+
+use super::{
+    World,
+    gates::{limits::Customer, oracle::Answer},
+};
+use crate::{limit::FINEST, limits::Policies, load::Load, settings::Settings};
+
+/// The state that a fleet has as a region.
+#[derive(Debug)]
+pub(crate) struct Region {
+    /// The content of the znode.
+    pub(crate) state: RegionState,
+    /// The newest limits file that has reached the region, as a version of `whole`.
+    pub(crate) numbers: PolicyVersion,
+    /// The limits of all regions together.
+    pub(crate) whole: Policies,
+    /// Each host's copy of the portion, by which its gates deal.
+    pub(super) copies: Vec<Portion>,
+    /// The numbers and the per cent of the fleet's last policy.
+    stamp: (PolicyVersion, u32),
+    /// The fleet's newest policy for which rule 11 has held.
+    promised: PolicyVersion,
+    /// True if a leader without a median has confirmed a record by a wrong clock. Raised request limits wait for that time.
+    pub(crate) has_misdated_confirmation: bool,
+    /// The admitted requests that the regions' oracle has not seen, each with `true` if an exception applies to it.
+    pub(crate) admissions: Vec<(Answer, bool)>,
+}
+
+impl World {
+    /// Returns a fleet whose limits are all worldwide. Its demand is that of a fleet with the whole limits.
+    pub(crate) fn in_region(settings: Settings, state: RegionState) -> Self {
+        let hosts = settings.nodes;
+        let whole = Policies::new(hosts, false, false, 0, false);
+        let first = PolicyVersion(1);
+        let percent = state.portion().places.percent();
+        let mut policies = Policies::default();
+        policies.push(whole.portion_of(first, percent));
+        let mut fleet = Self::with_policies(settings, policies);
+        for (load, limit) in fleet.loads.iter_mut().zip(whole.leased(first)) {
+            *load = Load::new(
+                load.pattern(),
+                hosts,
+                limit.budget.rate.0 >> limit.scale.fraction_bits,
+            );
+        }
+        fleet.gates.requests_per_step = 1;
+        fleet.gates.busiest = Customer::of("world day", 0);
+        fleet.region = Some(Box::new(Region {
+            copies: vec![state.portion().clone(); hosts],
+            state,
+            numbers: first,
+            whole,
+            stamp: (first, percent),
+            promised: first,
+            has_misdated_confirmation: false,
+            admissions: Vec::new(),
+        }));
+        fleet
+    }
+
+    pub(crate) fn region(&self) -> &Region {
+        self.region.as_ref().expect("the fleet is a region")
+    }
+
+    pub(crate) fn region_mut(&mut self) -> &mut Region {
+        self.region.as_mut().expect("the fleet is a region")
+    }
+
+    /// Returns true if a host's daemon can change the znode now.
+    pub(crate) fn can_store(&self, host: usize) -> bool {
+        self.hosts[host].daemon.is_some() && !self.is_paused(host) && self.reaches_zookeeper(host)
+    }
+
+    /// Stores the news that a host has received or made.
+    pub(crate) fn store_news(&mut self, host: usize, news: &WorldNews) {
+        let now_ms = self.daemon_unix_ms(host);
+        self.region_mut().state.receive(news, now_ms);
+    }
+
+    /// Returns the largest worldwide budget of a limit under which a host may still spend, in the finest units.
+    pub(crate) fn largest_whole(&self, number: usize) -> Amount {
+        let wholes = (self.region().promised.0..=self.policies.last().0).filter_map(|version| {
+            let limit = &self.policies.of(PolicyVersion(version)).limits[number];
+            let portion = limit.portion.filter(|portion| portion.percent > 0)?;
+            Some(portion.whole.rescaled_up(limit.scale, FINEST))
+        });
+        wholes.fold(Amount::ZERO, Amount::max)
+    }
+
+    /// Returns the amount by which a region's kernels may exceed I1 while its units change: 1/1,024 of a token each. The
+    /// ledger rounds their holdings up to the coarser units, in which a portion of a budget is no whole number.
+    pub(crate) fn rounding_of_portion(&self) -> Amount {
+        let scale = |version| self.policies.of(PolicyVersion(version)).limits[0].scale;
+        let changes_units = self.region.as_ref().is_some_and(|region| {
+            (region.promised.0..self.policies.last().0)
+                .any(|version| scale(version) != scale(version + 1))
+        });
+        if changes_units {
+            self.rounding()
+        } else {
+            Amount::ZERO
+        }
+    }
+
+    /// Performs a daemon's work for the portion in one tick. Deposed leaders do it too.
+    pub(super) fn follow_portion(&mut self, host: usize) {
+        let Some(mut region) = self.region.take() else {
+            return;
+        };
+        let is_current = self.can_store(host) && (!self.settings.faults || self.rng.one_in(2));
+        let copy = &mut region.copies[host];
+        if is_current && copy != region.state.portion() {
+            copy.clone_from(region.state.portion());
+            self.note(|| format!("{host}: reads {copy:?}"));
+        }
+        if let Some(daemon) = self.daemon(host) {
+            daemon.member.set_portion(copy.revision, Some(copy));
+        }
+        if self.leads(host) && self.can_store(host) {
+            let is_stamped = self.stamp_policy(host, &mut region);
+            let copy = &region.copies[host];
+            let enforced = if self.enforces(host, copy) && is_stamped {
+                copy.revision
+            } else {
+                0
+            };
+            let known = region.state.news().confirmations.len();
+            let now_ms = self.daemon_unix_ms(host);
+            region.state.confirm(enforced, now_ms);
+            let is_wrong = self.now < self.gates.hosts[host].clock_jump.1
+                && now_ms == millis(self.wall_clock(host));
+            region.has_misdated_confirmation |=
+                is_wrong && region.state.news().confirmations.len() > known;
+        }
+        self.region = Some(region);
+    }
+
+    /// Writes a policy with the latest numbers and portion, unless another waits. Returns true if the leader has it.
+    fn stamp_policy(&mut self, host: usize, region: &mut Region) -> bool {
+        let leader = self.hosts[host].leader().expect("the host leads");
+        let version = leader.policy_version();
+        if leader.is_campaigning()
+            || leader.lacks_active_policy()
+            || version.0 == 0
+            || version != self.zookeeper.document
+        {
+            return false;
+        }
+        if self
+            .policy
+            .limits
+            .iter()
+            .all(|limit| leader.is_promised(limit.id))
+        {
+            region.promised = region.promised.max(version);
+        }
+        let stamp @ (numbers, percent) = (region.numbers, region.state.portion().places.percent());
+        if stamp == region.stamp && version == self.policies.last() {
+            return true;
+        }
+        region.stamp = stamp;
+        self.policies
+            .push(region.whole.portion_of(numbers, percent));
+        let next = self.policies.last();
+        self.zookeeper.document = next;
+        self.faults.policies += 1;
+        self.note(|| format!("policy {next} written, with {percent} % of the numbers {numbers}"));
+        self.notify_watchers();
+        false
+    }
+
+    /// Returns true if a leader finds that no kernel and no gate has an earlier portion.
+    fn enforces(&mut self, host: usize, portion: &Portion) -> bool {
+        let leader = self.hosts[host].leader().expect("the host leads");
+        match leader.check_portion(portion.places.percent()) {
+            Ok(()) => leader.gates_enforce(portion.revision, self.steady(host)),
+            Err(PortionDelay::Members(nodes)) => {
+                self.remove_destroyed(nodes);
+                false
+            }
+            Err(_) => false,
+        }
+    }
+
+    /// Removes the destroyed hosts among those that delay a portion, as `weir status` tells the operator to.
+    fn remove_destroyed(&mut self, mut nodes: Vec<NodeId>) {
+        nodes.retain(|node| self.host_of(*node).is_none());
+        for node in nodes {
+            self.gates.oracle.lineage.removed.insert(node);
+            if self.zookeeper.power_off(node) {
+                self.note(|| format!("{node} is declared powered off"));
+                self.notify_watchers();
+            } else {
+                self.tell_leaders(|member, now| member.remove(node, now));
+            }
+        }
+    }
+
+    /// Returns the median of the fleet's wall clocks, or the host's own clock while its daemon has none.
+    fn daemon_unix_ms(&self, host: usize) -> u64 {
+        let boot = Duration::from_nanos(self.local(host).0);
+        let daemon = self.hosts[host].daemon.as_ref();
+        let median =
+            daemon.and_then(|daemon| daemon.member.fleet_clock(self.steady(host)).median_at(boot));
+        millis(median.unwrap_or(self.wall_clock(host)))
+    }
+}
