@@ -837,16 +837,16 @@ tests:
   - name: "WeirRegionDocumentsDiffer, also across a change of the leader"
     interval: 10s
     input_series:
-      - { series: 'weir_region_documents_current{fleet="eu",instance="a"}', values: "1x5 0x3 stale" }
-      - { series: 'weir_region_documents_current{fleet="eu",instance="b"}', values: "_x10 0x35 1x20" }
+      - { series: 'weir_region_documents_current{fleet="eu",region="ap",instance="a"}', values: "1x5 0x3 stale" }
+      - { series: 'weir_region_documents_current{fleet="eu",region="ap",instance="b"}', values: "_x10 0x35 1x20" }
     alert_rule_test:
       - { eval_time: 5m30s, alertname: WeirRegionDocumentsDiffer, exp_alerts: [] }
       - { eval_time: 9m, alertname: WeirRegionDocumentsDiffer, exp_alerts: [] }
       - eval_time: 6m30s
         alertname: WeirRegionDocumentsDiffer
         exp_alerts:
-          - exp_labels: { severity: ticket, fleet: eu }
+          - exp_labels: { severity: ticket, fleet: eu, region: ap }
             exp_annotations:
-              summary: "eu: this region's documents differ from the source's"
+              summary: "eu: the documents of the region ap differ from the source's"
               description: "It enforces other limits than the rest of the world, or accepts other API keys."
               runbook: "docs/runbook.md#a-region-is-unreachable-or-differs"

@@ -312,10 +312,10 @@ groups:
           description: "Each side goes on with its portion. Documents, API keys and bans do not pass between them."
           runbook: "docs/runbook.md#a-region-is-unreachable-or-differs"
       - alert: WeirRegionDocumentsDiffer
-        expr: min by (fleet) (weir_region_documents_current) == 0
+        expr: min by (fleet, region) (weir_region_documents_current) == 0
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}this region's documents differ from the source's"
+          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}the documents of the region {{ $labels.region }} differ from the source's"
           description: "It enforces other limits than the rest of the world, or accepts other API keys."
           runbook: "docs/runbook.md#a-region-is-unreachable-or-differs"

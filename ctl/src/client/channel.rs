@@ -1,6 +1,9 @@
 //! A connection whose calls can run in another region.
 
-use std::task::{Context, Poll};
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    task::{Context, Poll},
+};
 
 use tonic::{
     body::Body,
@@ -11,6 +14,9 @@ use tonic::{
     transport,
 };
 use weir_proto::regions::{REGION_KEY, REGIONAL_PATH};
+
+/// True once a response has named its region. A command has several connections, all to one address.
+static HAS_MET_REGION: AtomicBool = AtomicBool::new(false);
 
 /// A connection to a node or a gate, with the region for its calls.
 #[derive(Clone, Debug)]
@@ -30,6 +36,11 @@ impl Channel {
     /// Returns the same connection for calls that run in this region. A server without regions does not know them.
     pub(crate) fn in_region(&self, name: &str) -> Self {
         Self::new(self.connection.clone(), Some(name))
+    }
+
+    /// Returns true if a node of a world has responded to this command.
+    pub(crate) fn has_met_region() -> bool {
+        HAS_MET_REGION.load(Ordering::Relaxed)
     }
 
     fn addressed(&self, mut request: Request<Body>) -> Result<Request<Body>, StdError> {
@@ -58,6 +69,13 @@ impl Service<Request<Body>> for Channel {
         let response = self
             .addressed(request)
             .map(|request| self.connection.call(request));
-        Box::pin(async move { Ok(response?.await?) })
+        Box::pin(async move {
+            let response = response?.await?;
+            HAS_MET_REGION.fetch_or(
+                response.headers().contains_key(REGION_KEY),
+                Ordering::Relaxed,
+            );
+            Ok(response)
+        })
     }
 }

@@ -9,7 +9,7 @@ use super::{print_json, with_runtime};
 use crate::{
     FAILED,
     cli::{Cli, Document},
-    client,
+    client::{self, Channel},
     regions::Spread,
     table::{output_has_colour, printable},
 };
@@ -58,7 +58,7 @@ impl<'c> Changed<'c> {
         self,
         result: impl FnOnce(bool) -> T,
     ) -> anyhow::Result<ExitCode> {
-        let spread = self.wait().unwrap_or_default();
+        let spread = self.wait();
         let failures = spread.failures(self.effect);
         if self.cli.json {
             print_json(&Output {
@@ -80,22 +80,15 @@ impl<'c> Changed<'c> {
         })
     }
 
-    fn wait(&self) -> Option<Spread> {
-        // With `--region`, only a document stays in one region. API keys and overrides change at the source.
-        let spreads = |subject: &Subject| {
-            self.cli.region.is_none() || !matches!(subject, Subject::Limits | Subject::Requests)
+    fn wait(&self) -> Spread {
+        let is_worldwide = self.cli.region.is_none() && Channel::has_met_region();
+        let Some(subject) = self.subject.filter(|_| is_worldwide) else {
+            return Spread::default();
         };
-        let subject = self.subject.filter(spreads)?;
         let waited = with_runtime(async {
-            let channel = client::channel_at(
-                &self.cli.address,
-                &self.cli.certificates,
-                self.time_limit,
-                None,
-            )
-            .await?;
-            Ok(Spread::wait(&channel, subject, self.time_limit).await)
+            let channel = client::channel(self.cli, self.time_limit).await?;
+            Ok(Spread::wait(&channel, subject, self.time_limit).await?)
         });
-        waited.ok()
+        waited.unwrap_or_else(|error| Spread::unknown(&error))
     }
 }

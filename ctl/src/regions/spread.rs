@@ -12,7 +12,7 @@ use weir_proto::regions::v1::{
 
 use super::survey;
 use crate::{
-    client::Channel,
+    client::{Channel, ClientError},
     table::{Align, Cell, Table, Tone},
 };
 
@@ -56,32 +56,42 @@ pub(crate) struct Spread {
 
 impl Spread {
     /// Waits until each region has all changes of a subject so far, or has a problem.
-    pub(crate) async fn wait(channel: &Channel, subject: Subject, time_limit: Duration) -> Self {
+    pub(crate) async fn wait(
+        channel: &Channel,
+        subject: Subject,
+        time_limit: Duration,
+    ) -> Result<Self, ClientError> {
         let start = Instant::now();
         let mut spread = Self::default();
         let reply = DocumentsClient::new(channel.clone())
             .latest(LatestRequest {
                 subject: subject.into(),
             })
-            .await;
-        // The node is too old for a world, or the change has cut this connection.
-        let Some(latest) = reply.ok().and_then(|reply| reply.into_inner().result) else {
-            return spread;
+            .await?;
+        let Some(latest) = reply.into_inner().result else {
+            return Ok(spread);
         };
         loop {
-            match survey(channel).await {
-                Ok(views) => spread.update(&views, &latest, start.elapsed()),
-                Err(error) => {
-                    spread.regions_error = Some(error.to_string());
-                    return spread;
-                }
-            }
+            spread.update(&survey(channel).await?, &latest, start.elapsed());
             let is_awaited =
                 |row: &Row| row.state == State::Behind || start.elapsed() < PROBLEM_DELAY;
             if !spread.missing().any(is_awaited) || start.elapsed() >= time_limit {
-                return spread;
+                return Ok(spread);
             }
             sleep(POLL_PERIOD).await;
+        }
+    }
+
+    /// Returns the result of a wait that has failed.
+    pub(crate) fn unknown(error: &anyhow::Error) -> Self {
+        let reason = match error.downcast_ref() {
+            // Its usual text says that no change was confirmed.
+            Some(ClientError::Unavailable(reason)) => reason.clone(),
+            _ => format!("{error:#}"),
+        };
+        Self {
+            regions: Vec::new(),
+            regions_error: Some(reason),
         }
     }
 

@@ -1,9 +1,15 @@
 //! Documents, API keys and overrides on their way from the source to the other regions.
 
-use std::fs;
+use std::{
+    fs, io,
+    net::Shutdown,
+    os::unix::net::{UnixListener, UnixStream},
+    process::Command,
+    thread,
+};
 
 use serde_json::{Value, json};
-use weir_testkit::{Ran, World, Znodes, wait_until};
+use weir_testkit::{Ran, World, Znodes, program, wait_until};
 
 use crate::requests::support::{
     Answers as _, add_key, document, gate_beside, service, weir, with_file,
@@ -76,8 +82,10 @@ fn wait_for_status(world: &World, region: &str, text: &str) {
 #[track_caller]
 fn wait_for_gauge(world: &World, region: &str, value: u8) {
     wait_until(&format!("the gauge of {region} is {value}"), || {
-        let page = world.node(region).page("/metrics").unwrap_or_default();
-        page.contains(&format!("\nweir_region_documents_current {value}\n"))
+        let page = world.node("us").page("/metrics").unwrap_or_default();
+        page.contains(&format!(
+            "\nweir_region_documents_current{{region={region:?}}} {value}\n"
+        ))
     });
 }
 
@@ -85,6 +93,7 @@ fn wait_for_gauge(world: &World, region: &str, value: u8) {
 fn changes_reach_all_regions() {
     let mut world = World::start();
     keys_and_overrides_reach_a_gate_also_after_a_cut(&world);
+    a_command_fails_if_it_cannot_ask_the_regions(&world);
     trials_run_in_each_region(&world);
     a_regional_file_stays_until_the_next_version(&mut world);
     a_member_that_is_too_old_is_named(&world);
@@ -131,10 +140,30 @@ fn keys_and_overrides_reach_a_gate_also_after_a_cut(world: &World) {
     let added = run(world, "us", "key add partners late");
     added.expect(1, &["eu      current", "ap      unreachable"]);
     wait_for_status(world, "us", "2 behind");
+    wait_for_gauge(world, "ap", 0);
     world.heal("ap");
     gate.answers("/closed", added.output.trim(), "200 late");
     gate.answers("/closed", &key, "401");
     world.wait_until_settled();
+}
+
+fn a_command_fails_if_it_cannot_ask_the_regions(world: &World) {
+    let socket = world.path("once.sock");
+    let listener = UnixListener::bind(&socket).unwrap();
+    let node = UnixStream::connect(world.node("us").path("node.sock")).unwrap();
+    thread::spawn(move || {
+        let (client, _) = listener.accept().unwrap();
+        drop(listener);
+        thread::scope(|scope| {
+            scope.spawn(|| io::copy(&mut &node, &mut &client));
+            let _ = io::copy(&mut &client, &mut &node);
+            node.shutdown(Shutdown::Both)
+        })
+    });
+    let mut weir = Command::new(program("weir"));
+    weir.env("WEIR_ADDRESS", format!("unix:{}", socket.display()));
+    Ran::of(weir.args(["key", "add", "partners", "once"]))
+        .expect(1, &["weir_", "the regions cannot be asked"]);
 }
 
 fn trials_run_in_each_region(world: &World) {
@@ -244,9 +273,10 @@ fn a_source_that_has_lost_data_empties_no_other_region() {
     add_key(world.node("us"), "second");
     run(&world, "us", "customer set partners/second --suspend").text();
     world.apply("us", &requests("second"), &[]).text();
-    let kept = records(&world, "us");
     let backup = world.path("backup").display().to_string();
     world.weir("us", &["backup", &backup]).text();
+    run(&world, "us", "key revoke partners acme").text();
+    let kept = records(&world, "us");
 
     // The source notices the first loss itself. After the second, only the other regions have the last editions.
     for loses_editions in [false, true] {
@@ -259,10 +289,13 @@ fn a_source_that_has_lost_data_empties_no_other_region() {
         }
         world.node_mut("us").restart();
         world.wait_until_settled();
-        world.apply("us", &requests("anew"), &[]).fails_with(LOST);
+        if loses_editions {
+            world.apply("us", &requests("anew"), &[]).fails_with(LOST);
+        } else {
+            world.weir("us", &["restore", &backup]).expect(0, &[LOST]);
+        }
         run(&world, "us", "key add partners anew").fails_with(LOST);
-        run(&world, "us", "customer set partners/anew --suspend").fails_with(LOST);
-        wait_for_status(&world, "eu", "lost changes of the overrides");
+        wait_for_status(&world, "eu", "lost changes of the API keys");
         assert_eq!(records(&world, "eu"), kept);
         assert!(has(&world, "eu", &requests("second")));
     }
@@ -281,7 +314,7 @@ fn a_source_that_has_lost_data_empties_no_other_region() {
     }
     wait_for_status(&world, "eu", "lost changes of the overrides");
     world
-        .apply("eu", &world.file("eu", &World::PORTIONS), &[])
+        .apply("eu", &world.file("eu", &World::PORTIONS), &["--force"])
         .text();
     wait_until("the former source has caught up", || {
         records(&world, "us") == restored

@@ -132,8 +132,10 @@ async fn restore_once(
         bans.store().change(puts(missing_bans)).await,
         "bans",
     )?);
-    let accepted = copy.editions().accept_restore().await;
-    accepted.map_err(|status| incomplete(status.message()))?;
+    let accepted = copy.editions().finish_restore(force).await;
+    reply
+        .warnings
+        .extend(accepted.map_err(|status| incomplete(status.message()))?);
     info!(
         steps = reply.steps.len(),
         force,

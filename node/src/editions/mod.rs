@@ -23,6 +23,10 @@ pub(crate) use rows::{Rows, digest};
 
 use crate::world::World;
 
+/// The ways out when the source has lost data.
+pub(crate) const REMEDY_OF_LOSS: &str = "make another region the source, or run `weir restore --force` at the source, \
+    which undoes the lost changes in all regions, so that revoked API keys may work again";
+
 /// A kind of data. Each has its own editions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Subject {

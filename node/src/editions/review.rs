@@ -6,7 +6,7 @@ use weir_coord::zookeeper::{Edition, Mark, PolicyError, StoredWorld};
 use weir_coord_core::world::RegionState;
 use weir_model::PolicyVersion;
 
-use super::{Content, Document, Editions, Subject, digest};
+use super::{Content, Document, Editions, REMEDY_OF_LOSS, Subject, digest};
 use crate::rpc::versions::policy_status;
 
 /// Number of attempts at a review while other nodes number editions.
@@ -53,14 +53,15 @@ impl Editions {
         Ok(())
     }
 
-    /// Lets all regions take the contents of the source, into which an operator has restored a backup.
-    pub(crate) async fn accept_restore(&self) -> Result<(), Status> {
-        if is_source(&self.world.stored()) {
-            for subject in Subject::ALL {
-                self.number(subject, true).await?;
-            }
+    /// Lets all regions take the contents of the source after a forced restore. Returns a warning after another one.
+    pub(crate) async fn finish_restore(&self, is_forced: bool) -> Result<Option<String>, Status> {
+        if !is_source(&self.world.stored()) {
+            return Ok(None);
         }
-        Ok(())
+        for subject in Subject::ALL {
+            self.number(subject, is_forced).await?;
+        }
+        Ok((!is_forced).then(|| format!("regions with newer data keep them, which `weir status` shows; in that case {REMEDY_OF_LOSS}")))
     }
 
     /// Fails with [`Code::Aborted`] for causes that need not keep an operator from a change.

@@ -47,8 +47,8 @@ impl World {
         }
         let Some(own) = state.own() else {
             return Some(
-                "it is outside the world and has no portion; apply the regions file there to join, or with --force to \
-                 leave for good"
+                "it was removed, and has no portion; `weir apply regions.toml --force --leave` on one of its hosts lets it go on \
+                 alone"
                     .to_owned(),
             );
         };
@@ -161,14 +161,15 @@ impl World {
             "The part of the worldwide limits that this region may use now.",
             f64::from(portion.places.percent()) / f64::from(Places::WHEEL),
         );
-        if let Some(own) = views
-            .iter()
-            .find(|view| view.link() == LinkState::Here && !view.is_removed)
-        {
-            text.gauge(
-                "weir_region_documents_current",
-                "0 if this region's documents, API keys or overrides are known to differ from those of the source.",
-                u8::from(!Currency::of(own, &views).differs()),
+        let mut current = text.family(
+            "weir_region_documents_current",
+            Kind::Gauge,
+            "0 if the region's documents, API keys or overrides differ from the source's.",
+        );
+        for view in views.iter().filter(|view| !view.is_removed) {
+            current.sample(
+                &[("region", &view.name)],
+                u8::from(!Currency::of(view, &views).differs()),
             );
         }
         let mut up = text.family(

@@ -7,7 +7,10 @@ use weir_coord::zookeeper::Edition;
 use weir_model::names::clipped;
 use weir_proto::regions::v1::{CopyState, Deviation, Progress};
 
-use crate::{editions::Subject, world::World};
+use crate::{
+    editions::{REMEDY_OF_LOSS, Subject},
+    world::World,
+};
 
 /// Maximum length of the cause of a failure, which is part of every exchange between regions. The rest is cut off.
 const MAX_CAUSE_LENGTH: usize = 400;
@@ -32,8 +35,7 @@ pub(super) fn state_of(subject: Subject, era: u64, edition: &Edition) -> CopySta
 
 fn loss_of(subject: Subject) -> String {
     format!(
-        "the source has lost changes of {}, so the other regions keep their copies; make another region the source, \
-         or run `weir restore` at the source",
+        "the source has lost changes of {}, so the other regions keep their copies; {REMEDY_OF_LOSS}",
         subject.title()
     )
 }

@@ -83,10 +83,18 @@ impl Service<http::Request<Body>> for Relay {
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let relay = self.clone();
         Box::pin(async move {
-            Ok(relay
+            let mut response = relay
                 .respond(request)
                 .await
-                .unwrap_or_else(Status::into_http))
+                .unwrap_or_else(Status::into_http);
+            // By this `weir` finds out that it has to wait for other regions after a change.
+            let region = relay
+                .world
+                .filter(|world| world.stored().source().is_some());
+            if let Some(name) = region.and_then(|world| world.name().parse().ok()) {
+                response.headers_mut().insert(REGION_KEY, name);
+            }
+            Ok(response)
         })
     }
 }
