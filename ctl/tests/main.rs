@@ -9,6 +9,7 @@ mod file_kinds;
 mod fleet;
 mod help;
 mod lock;
+mod regions;
 mod replay;
 mod requests;
 mod sources;

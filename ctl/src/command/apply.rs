@@ -222,6 +222,9 @@ pub(super) fn print(cli: &Cli, document: Document, applied: &Applied) -> anyhow:
             "{}",
             summary(&cli.program(), document, applied, output_has_colour())
         );
+        if let Some(region) = cli.region.as_ref().filter(|_| !applied.dry_run) {
+            println!("only {region} has this change");
+        }
     }
     Changed::new(cli, (!applied.dry_run).then_some(subject_of(document))).finish(|_| applied)
 }

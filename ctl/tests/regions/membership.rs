@@ -28,7 +28,7 @@ fn wait_for_status(world: &World, region: &str, text: &str) {
 
 #[test]
 fn a_fleet_joins_only_by_its_own_operator() {
-    let world = World::unjoined();
+    let mut world = World::unjoined();
     let file = world.file("us", &World::PORTIONS);
     world
         .apply("eu", &file, &[])
@@ -52,12 +52,15 @@ fn a_fleet_joins_only_by_its_own_operator() {
         .fails_with("no region of a world with us responds");
 
     // The first file may be corrected until another region has joined.
+    world
+        .apply("eu", &world.file("eu", &World::PORTIONS), &[])
+        .text();
     world.apply("us", &pair, &[]).text();
     world
         .apply("us", &file, &[])
         .expect(0, &["us becomes the source of the world, with 40 %"]);
     wait_for_status(&world, "us", "not joined");
-    assert_eq!([held(&world, "eu"), held(&world, "ap")], [None, None]);
+    assert_eq!(held(&world, "ap"), None);
 
     world
         .apply("eu", &pair, &[])
@@ -67,7 +70,7 @@ fn a_fleet_joins_only_by_its_own_operator() {
     world
         .apply("eu", &file, &[])
         .expect(1, &["limits file", "--force"]);
-    assert_eq!(held(&world, "eu"), None);
+    assert_eq!(world.saved_state("eu")["news"]["record"]["source"], "eu");
     world.apply("eu", &file, &["--force"]).text();
     world.apply("ap", &file, &[]).text();
     world.wait_until_settled();
@@ -82,8 +85,20 @@ fn a_fleet_joins_only_by_its_own_operator() {
     );
     world.apply("us", &wrong, &[]);
     wait_for_status(&world, "us", "belongs to eu, expected ap");
-    world.apply("ap", &file, &[]).text();
+    let direct = file.replace(
+        &world.address("ap").to_string(),
+        &world.node("ap").grpc.to_string(),
+    );
+    world.apply("ap", &direct, &[]).text();
     world.wait_until_settled();
+
+    // A fleet from a backup has the region's identity, but the `nodes` lead to the original.
+    let backup = world.path("ap.backup").display().to_string();
+    world.weir("ap", &["backup", &backup]).text();
+    let _original = world.rebuild("ap");
+    world.weir("ap", &["restore", &backup]).text();
+    wait_for_status(&world, "ap", "no portion until us, eu have reached it");
+    assert_eq!(held(&world, "ap"), Some(0));
 }
 
 #[test]

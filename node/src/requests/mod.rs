@@ -10,6 +10,7 @@ mod old_gates;
 mod overrides;
 mod saved;
 mod service;
+mod small_limits;
 mod strict_since;
 mod versions;
 

@@ -13,7 +13,7 @@ use tokio::{
 use tonic::{Status, transport::Channel};
 use tracing::{debug, info, warn};
 use weir_coord_core::world::RegionState;
-use weir_model::world::{Places, Region, WorldNews};
+use weir_model::world::{Places, Region, WorldNews, WorldSeed};
 use weir_proto::regions::v1;
 
 use super::{Contact, LinkError, World};
@@ -38,6 +38,8 @@ impl Links {
 pub(super) struct Link {
     /// The region as it was at the last attempt.
     pub(super) region: Region,
+    /// The world to which this fleet belonged then.
+    seed: Option<WorldSeed>,
     pub(super) result: Result<Contact, LinkError>,
     /// The time of the last attempt.
     pub(super) tried_at: Instant,
@@ -180,7 +182,10 @@ impl World {
                 .any(|other| other.name == *name)
         });
         let before = links.remove(&region.name);
-        let before = before.as_ref();
+        let seed = stored.portion().map(|portion| portion.seed);
+        let before = before
+            .as_ref()
+            .filter(|link| link.seed == seed && link.region.fleet == region.fleet);
         let was_up = before.map(|link| link.result.is_ok());
         match result {
             _ if was_up == Some(result.is_ok()) => {}
@@ -196,6 +201,7 @@ impl World {
         let failing = before.filter(|link| link.result.is_err() && result.is_err());
         let link = Link {
             region: region.clone(),
+            seed,
             result: result.clone(),
             tried_at: now,
             since: failing.map_or(now, |link| link.since),

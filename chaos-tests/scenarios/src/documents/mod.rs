@@ -294,14 +294,17 @@ fn asked_for_help(piece: &Step) -> Option<String> {
     Some(format!("{} --help", without_placeholders(own)))
 }
 
-/// Removes placeholders such as `NODE`, which may not have the form of the argument.
+/// Removes placeholders such as `NODE`, which may not have the form of the argument. The value of an option
+/// stays, in lower case as names must be.
 fn without_placeholders(command: &str) -> String {
-    let mut kept: Vec<&str> = Vec::new();
+    let mut kept: Vec<String> = Vec::new();
     for word in command.split(' ') {
         let is_value = kept.last().is_some_and(|before| before.starts_with("--"));
         let is_placeholder = word.len() > 1 && word.bytes().all(|byte| byte.is_ascii_uppercase());
-        if is_value || !is_placeholder {
-            kept.push(word);
+        if !is_placeholder {
+            kept.push(word.to_owned());
+        } else if is_value {
+            kept.push(word.to_lowercase());
         }
     }
     kept.join(" ")
@@ -343,5 +346,7 @@ mod tests {
         assert_eq!(help(&command("weir status", None)), None);
         let mention = Step::Mention("weir remove NODE".to_owned());
         assert_eq!(help(&mention), Some("weir remove --help".to_owned()));
+        let option = Step::Mention("weir bans --region NAME".to_owned());
+        assert_eq!(help(&option).unwrap(), "weir bans --region name --help");
     }
 }

@@ -129,7 +129,14 @@ fn plan(report: &CustomerReport) -> String {
 
 fn used(limit: &LimitUse) -> String {
     match (limit.used, limit.has_counter, limit.capacity) {
-        (Some(used), ..) => grouped(used),
+        (Some(used), ..) => match limit.part {
+            Some(part) => format!(
+                "{} of this region's {}",
+                grouped(used),
+                grouped(part.into())
+            ),
+            None => grouped(used),
+        },
         (None, true, _) => "unknown".to_owned(),
         (None, false, Some(_)) => "several counters".to_owned(),
         (None, false, None) => String::new(),

@@ -91,8 +91,12 @@ async fn hand_over(cli: &Cli, request: ApplyRegionsRequest) -> anyhow::Result<Ex
         regions.print();
     }
     for view in &lacking {
+        let remedy = match view.link() {
+            LinkState::Refused => "its link is refused, so check its `nodes`",
+            _ => "it catches up by itself once it is reachable",
+        };
         eprintln!(
-            "weir: the region {} lacks this change; it catches up by itself once it is reachable",
+            "weir: the region {} lacks this change; {remedy}",
             printable(&view.name)
         );
     }

@@ -128,7 +128,7 @@ impl<'a> Application<'a> {
             "{region} has other data than the source {source}, which replaces them: {}",
             replaced.join(", ")
         );
-        self.forced(loss, &format!("Bring them to {source} first"))
+        self.forced(loss, "Compare them with `weir diff`, `weir key list` and `weir customer list`, and add them at the source")
             .map(Some)
     }
 

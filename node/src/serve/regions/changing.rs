@@ -134,7 +134,8 @@ impl Application<'_> {
             true if state.is_source() => Err(still_running(source)),
             true if is_next_source => Ok(()),
             true => Err(Status::failed_precondition(format!(
-                "{source} is the source; apply a file with another `source` in that new source"
+                "{source} is the source; apply a file with another `source` in that new source, or go on alone with \
+                 `--force --leave`"
             ))),
         }
     }
@@ -254,11 +255,8 @@ pub(super) fn list_changes(record: &WorldRecord, file: &RegionsFile) -> Vec<Stri
         .regions
         .iter()
         .filter(|region| file.region(&region.name).is_none());
-    changes.extend(removed.map(|region| {
-        format!(
-            "{} is removed; it keeps its documents, and its portion falls to 0",
-            region.name
-        )
-    }));
+    changes.extend(
+        removed.map(|region| format!("{} is removed, and its portion falls to 0", region.name)),
+    );
     changes
 }

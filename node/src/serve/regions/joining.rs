@@ -57,7 +57,7 @@ impl Application<'_> {
             warnings.extend(self.check_as_next_source(&record, &contacts).await?);
             return self.enter(record.into(), warnings).await;
         }
-        if self.is_powered_off(name) {
+        if !self.request.powered_off.is_empty() {
             return Err(Status::failed_precondition(format!(
                 "no region of a world with {name} responds; check their `nodes` and `management`, or leave out --powered-off to \
                  begin a new world"
@@ -93,10 +93,7 @@ impl Application<'_> {
             let world = self.world.clone();
             attempts.spawn(async move {
                 let is_member = |(fleet, news): &(FleetId, WorldNews)| {
-                    news.record
-                        .region_of(*fleet)
-                        .and(news.record.region(world.name()))
-                        .is_some()
+                    news.record.region_of(*fleet).is_some() && claims(&news.record, world.name())
                 };
                 let check = |contact: &Contact| {
                     contact
@@ -205,6 +202,11 @@ impl Application<'_> {
     }
 }
 
+/// Returns true if a record has a region of this name, and is not a first one that its source may still correct.
+fn claims(record: &WorldRecord, name: &str) -> bool {
+    record.region(name).is_some() && record.serial > 1
+}
+
 /// Admits a fleet at the source, and returns the news for it.
 pub(super) async fn admit(world: &World, request: v1::JoinRequest) -> Result<WorldNews, Status> {
     let fleet = fleet_from_wire("fleet", &request.fleet).map_err(malformed)?;
@@ -261,7 +263,15 @@ async fn admitted(
             "{name} has the identity of the fleet {}, whose data were copied; begin with an empty ZooKeeper and empty state directories",
             other.name
         ))),
-        (None, None) => Ok(records::joined(record, name, fleet, random_id())),
+        (None, None) => {
+            let mut joined = records::joined(record, name, fleet, random_id());
+            // The record may have the addresses of an earlier fleet of this name.
+            let own = joined.regions.iter_mut().find(|region| region.name == name);
+            if let Some((own, entry)) = own.zip(file.region(name)) {
+                own.nodes.clone_from(&entry.nodes);
+            }
+            Ok(joined)
+        }
         (None, Some(other)) if replaces => {
             let is_other = |contact: &Contact| match &contact.world {
                 Some((found, _)) if *found == other => Ok(()),

@@ -28,7 +28,8 @@ impl Application<'_> {
             self.wait_for_confirmations(reply.serial).await;
             if !self.is_released(state).await {
                 reply.warnings.push(format!(
-                    "the other regions may still count on {name}; if their world goes on, apply a regions file there with `--powered-off {name}`"
+                    "the other regions may still count on {name}; unless this fleet is only a copy of that region, or their world ends too, \
+                     apply a regions file there with `--powered-off {name}`"
                 ));
             }
             self.world.store().change(|_| None).await.map_err(status)?;

@@ -26,7 +26,7 @@ const SAMPLE_STEP: usize = 500;
 const CURRENT_WITHIN_MS: f64 = 10_000.0;
 
 /// Measures from the end of the cut until every host enforces a sample, and `ap` has listed all entries.
-pub(super) fn measure(world: &mut World) -> Result<Finding> {
+pub(super) fn measure(world: &mut World) -> Result<[Finding; 3]> {
     let customers = Vec::from_iter((0..ENTRIES).map(|number| format!("late-{number}")));
     let addresses =
         (0..ENTRIES).map(|number| Ipv4Addr::from_bits(FIRST_ADDRESS.to_bits() + number));
@@ -51,20 +51,27 @@ pub(super) fn measure(world: &mut World) -> Result<Finding> {
     ensure!(count_entries(world, Ap)? == before, "ap is not cut off");
     world.heal(cut)?;
     let healed = Instant::now();
+    let row = |what: &str| {
+        let time = healed.elapsed().as_secs_f64() * 1e3;
+        Finding::new(
+            format!("return: {what}"),
+            time,
+            (0.0, CURRENT_WITHIN_MS),
+            "ms",
+        )
+    };
     progress::step("return", || {
-        for (probe, customer) in probes.iter().zip(customers.iter().step_by(SAMPLE_STEP)) {
+        for probe in &probes {
             probe.wait_until_dropped()?;
+        }
+        let bans = row(&format!("{ENTRIES} bans hold"));
+        for customer in customers.iter().step_by(SAMPLE_STEP) {
             wait_for_status(world, "/keyed", customer, 200)?;
         }
-        wait_for_entries(world, Ap, all)
-    })?;
-    let what = format!("return with {ENTRIES} bans and keys behind");
-    Ok(Finding::new(
-        what,
-        healed.elapsed().as_secs_f64() * 1e3,
-        (0.0, CURRENT_WITHIN_MS),
-        "ms",
-    ))
+        let keys = row(&format!("{ENTRIES} keys hold too"));
+        wait_for_entries(world, Ap, all)?;
+        Ok([bans, keys, row("`weir` has listed them all")])
+    })
 }
 
 /// Returns the numbers of bans and of keys that a region stores.

@@ -53,7 +53,7 @@ fn measure(world: &mut World, parts: &[Part], events: u8) -> Result<Vec<Finding>
         rows.extend(changes::measure(world, events)?);
     }
     if parts.contains(&Part::Return) {
-        rows.push(backlog::measure(world)?);
+        rows.extend(backlog::measure(world)?);
     }
     Ok(rows)
 }
