@@ -91,7 +91,7 @@ fn explain_tls(error: &Error) -> String {
         Error::InvalidCertificate(error) => explain_certificate(error),
         Error::AlertReceived(alert) => explain_alert(*alert),
         Error::InvalidMessage(_) => {
-            "the server does not speak TLS there: use its TLS port, or remove `tls`".to_owned()
+            "the server does not speak TLS there: use its TLS port, or set `tls` alike on both sides".to_owned()
         }
         error => error.to_string(),
     }

@@ -56,6 +56,10 @@ impl TermClaims {
         if claimed <= stored.term && stored.term > own {
             return Ok(message);
         }
+        // ZooKeeper has lost this term once, after this very host had promised it to another leader.
+        if node == leader && claimed == own {
+            return Ok(message);
+        }
         if stored.voters.contains(&node) {
             self.claims.insert(node, claimed);
         }
@@ -147,6 +151,22 @@ mod tests {
         });
         let accepted = term_claims.filter(of_policy.clone(), (OWN, LEADER), &stored(7, 3));
         assert_eq!(accepted, Ok(of_policy));
+    }
+
+    #[test]
+    fn only_the_leaders_own_host_ends_a_term_that_it_has_promised_to_another() {
+        let accepted = [LEADER, node(2)].map(|by| {
+            let claim = FromNode::Refuse(Refuse {
+                node: by,
+                promised: OWN,
+                leader: Some(node(3)),
+                policy: PolicyVersion(1),
+            });
+            TermClaims::default()
+                .filter(claim, (OWN, LEADER), &stored(7, 3))
+                .is_ok()
+        });
+        assert_eq!(accepted, [true, false]);
     }
 
     #[test]
