@@ -1,13 +1,8 @@
 //! The delay between regions, made by Debian's `vde_switch` and `wirefilter`.
 //!
 //! The router has a TAP device for each region. A packet for another region leaves the router through the device of
-//! its sender, and returns through that of its receiver:
-//!
-//! ```text
-//! uplink-us ── switch ── wirefilter,  0 ms ──┐
-//! uplink-eu ── switch ── wirefilter, 40 ms ──┼── core switch
-//! uplink-ap ── switch ── wirefilter, 80 ms ──┘
-//! ```
+//! its sender, and returns through that of its receiver. Each device is on a switch of its own, and a `wirefilter` with
+//! the region's delay connects that to the core switch.
 
 use std::{
     os::unix::process::CommandExt as _,
