@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use weir_model::NodeId;
+use weir_system::in_background;
 use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, MultiWriter};
 
 use super::copies::Copies;
@@ -48,9 +49,9 @@ impl RequestsStore {
         }
     }
 
-    pub(super) async fn records<T: DeserializeOwned>(
+    pub(super) async fn records<T: DeserializeOwned + Send + 'static>(
         &self,
-        directory: &str,
+        directory: &'static str,
     ) -> Result<Vec<T>, PolicyError> {
         let names = self.children(directory).await?.unwrap_or_default();
         self.named_records(directory, &names).await
@@ -68,9 +69,9 @@ impl RequestsStore {
     }
 
     /// Returns these records of a directory, without missing and malformed ones.
-    pub(super) async fn named_records<T: DeserializeOwned>(
+    pub(super) async fn named_records<T: DeserializeOwned + Send + 'static>(
         &self,
-        directory: &str,
+        directory: &'static str,
         names: &[String],
     ) -> Result<Vec<T>, PolicyError> {
         let paths: Vec<String> = names
@@ -80,11 +81,11 @@ impl RequestsStore {
         let paths = &paths;
         let read = |client| async move { read_all(&client, paths).await };
         let found = self.access().read(read).await.map_err(unread)?;
-        let records = found.iter().filter_map(|(data, _)| {
+        let records = found.into_iter().filter_map(move |(data, _)| {
             let warn = |reason| tracing::warn!(directory, reason, "ignoring a malformed record");
-            parse(data).map_err(warn).ok()
+            parse(&data).map_err(warn).ok()
         });
-        Ok(records.collect())
+        Ok(in_background(|| records.collect()).await)
     }
 
     /// Sends a transaction. Returns false if another write came first, and nothing was changed.

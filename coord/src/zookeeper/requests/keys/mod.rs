@@ -37,6 +37,9 @@ use writes::{Wanted, Write, additions};
 /// Maximum number of keys with a znode of their own. Every node lists them after each change, and a listing ends
 /// at 1 MB.
 const MAX_SINGLE_KEYS: usize = 10_000;
+/// Maximum number of keys that a region copies at once into znodes of their own. More move all keys into the table, which
+/// every node of a region can read, and reads much sooner.
+const MAX_SINGLE_COPIES: usize = 1_000;
 
 /// The name of the data in errors.
 const SUBJECT: &str = "the API keys";
@@ -200,7 +203,15 @@ impl RequestsStore {
     ///
     /// [`PolicyError`]. Some of the changes may be made.
     pub async fn copy_keys(&self, latest: KeySet, wanted: Wanted) -> Result<(), PolicyError> {
-        let is_stored = self.restore_keys(latest, wanted, None).await?;
+        let directory = latest.directory.clone();
+        let plan = move || {
+            let moves =
+                wanted.len() > MAX_SINGLE_COPIES || latest.moves_at(latest.count_with(&wanted));
+            latest.transactions(wanted, moves)
+        };
+        let is_stored = self
+            .write_at_once(&directory, in_background(plan).await?, None)
+            .await?;
         is_stored.then_some(()).ok_or_else(contended)
     }
 
