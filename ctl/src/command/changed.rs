@@ -81,12 +81,21 @@ impl<'c> Changed<'c> {
     }
 
     fn wait(&self) -> Spread {
-        let is_worldwide = self.cli.region.is_none() && Channel::has_met_region();
+        // With `--region`, only a document stays in one region. API keys and overrides change at the source.
+        let is_regional = self.cli.region.is_some()
+            && matches!(self.subject, Some(Subject::Limits | Subject::Requests));
+        let is_worldwide = !is_regional && Channel::has_met_region();
         let Some(subject) = self.subject.filter(|_| is_worldwide) else {
             return Spread::default();
         };
         let waited = with_runtime(async {
-            let channel = client::channel(self.cli, self.time_limit).await?;
+            let channel = client::channel_at(
+                &self.cli.address,
+                &self.cli.certificates,
+                self.time_limit,
+                None,
+            )
+            .await?;
             Ok(Spread::wait(&channel, subject, self.time_limit).await?)
         });
         waited.unwrap_or_else(|error| Spread::unknown(&error))

@@ -63,16 +63,22 @@ impl Spread {
     ) -> Result<Self, ClientError> {
         let start = Instant::now();
         let mut spread = Self::default();
-        let reply = DocumentsClient::new(channel.clone())
-            .latest(LatestRequest {
-                subject: subject.into(),
-            })
-            .await?;
-        let Some(latest) = reply.into_inner().result else {
+        let Some(latest) = latest_edition(channel, subject).await? else {
             return Ok(spread);
         };
         loop {
-            spread.update(&survey(channel).await?, &latest, start.elapsed());
+            let views = survey(channel).await?;
+            // A later edition in a region follows from this change, unless the source has lost that edition.
+            let newest = match views.iter().any(|view| is_ahead(view, &latest)) {
+                true => latest_edition(channel, subject).await?,
+                false => None,
+            };
+            spread.update(
+                &views,
+                &latest,
+                newest.as_ref().unwrap_or(&latest),
+                start.elapsed(),
+            );
             let is_awaited =
                 |row: &Row| row.state == State::Behind || start.elapsed() < PROBLEM_DELAY;
             if !spread.missing().any(is_awaited) || start.elapsed() >= time_limit {
@@ -95,12 +101,19 @@ impl Spread {
         }
     }
 
-    fn update(&mut self, views: &[RegionView], latest: &latest_reply::Result, elapsed: Duration) {
+    /// `latest` is the edition with the change, and the source has reached `newest` since.
+    fn update(
+        &mut self,
+        views: &[RegionView],
+        latest: &latest_reply::Result,
+        newest: &latest_reply::Result,
+        elapsed: Duration,
+    ) {
         let rows = views.iter().filter(|view| !view.is_removed).map(|view| {
             let (state, reason) = match latest {
                 _ if view.is_source => (State::Current, None),
                 _ if view.link() == LinkState::NotJoined => (State::NotJoined, None),
-                latest_reply::Result::Edition(edition) => judge(view, edition),
+                latest_reply::Result::Edition(edition) => judge(view, edition, newest),
                 latest_reply::Result::Failure(reason) => (State::Unknown, Some(reason.clone())),
             };
             let earlier = self
@@ -191,13 +204,42 @@ impl Spread {
     }
 }
 
+/// Returns the source's edition of a subject; `None` outside a world.
+async fn latest_edition(
+    channel: &Channel,
+    subject: Subject,
+) -> Result<Option<latest_reply::Result>, ClientError> {
+    let request = LatestRequest {
+        subject: subject.into(),
+    };
+    let reply = DocumentsClient::new(channel.clone())
+        .latest(request)
+        .await?;
+    Ok(reply.into_inner().result)
+}
+
+/// Returns true if a region has changes that the source's edition lacks.
+fn is_ahead(view: &RegionView, source: &latest_reply::Result) -> bool {
+    let latest_reply::Result::Edition(edition) = source else {
+        return false;
+    };
+    view.copy_of(edition.subject())
+        .is_some_and(|copy| edition.lag_behind(copy) > 0)
+}
+
 /// Returns the state of an edition in a region that follows the source, and its cause.
-fn judge(view: &RegionView, edition: &CopyState) -> (State, Option<String>) {
+fn judge(
+    view: &RegionView,
+    edition: &CopyState,
+    newest: &latest_reply::Result,
+) -> (State, Option<String>) {
     let is_lost = |copy: &CopyState| copy.deviation() == Deviation::Lost;
     let (state, reason) = match view.copy_of(edition.subject()) {
         _ if is_lost(edition) => (State::LostAtSource, &*edition.reason),
         Some(copy) if is_lost(copy) => (State::LostAtSource, &*copy.reason),
-        Some(copy) if copy.lag_behind(edition) == 0 => return (State::Current, None),
+        Some(copy) if copy.lag_behind(edition) == 0 && !is_ahead(view, newest) => {
+            return (State::Current, None);
+        }
         _ if !matches!(view.link(), LinkState::Here | LinkState::Up) => {
             (State::Unreachable, &*view.reason)
         }

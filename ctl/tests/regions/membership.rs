@@ -51,6 +51,9 @@ fn a_fleet_joins_only_by_its_own_operator() {
         .apply("us", &file, &["--powered-off", "us"])
         .fails_with("no region of a world with us responds");
 
+    world.apply("us", &limits(9_000), &[]).text();
+    world.apply("eu", &limits(7_000), &[]).text();
+
     // The first file may be corrected until another region has joined.
     world
         .apply("eu", &world.file("eu", &World::PORTIONS), &[])
@@ -60,13 +63,12 @@ fn a_fleet_joins_only_by_its_own_operator() {
         .apply("us", &file, &[])
         .expect(0, &["us becomes the source of the world, with 40 %"]);
     wait_for_status(&world, "us", "not joined");
+    wait_for_status(&world, "us", "belongs to eu of another world");
     assert_eq!(held(&world, "ap"), None);
 
     world
         .apply("eu", &pair, &[])
         .fails_with("the portion of eu changes from 35 % to 50 %");
-    world.apply("us", &limits(9_000), &[]).text();
-    world.apply("eu", &limits(7_000), &[]).text();
     world
         .apply("eu", &file, &[])
         .expect(1, &["limits file", "--force"]);
