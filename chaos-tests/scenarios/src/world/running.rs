@@ -40,6 +40,8 @@ const CONNECTED_WITHIN: Duration = Duration::from_millis(900);
 const ROUND_TRIP_SAMPLES: usize = 3;
 /// Time that switches and kernels may add to a round trip.
 const ROUND_TRIP_MARGIN_MS: f64 = 20.0;
+/// Time by which a round trip may be too short: a millisecond for each of its four passes through a `wirefilter`.
+const ROUND_TRIP_ROUNDING_MS: f64 = 4.0;
 
 /// The hosts of a world.
 #[derive(Clone, Copy)]
@@ -298,7 +300,10 @@ impl World {
             Finding::new(
                 format!("round trip between {from} and {to}"),
                 fastest.map(|time| time.as_secs_f64() * 1e3),
-                (expected, expected + ROUND_TRIP_MARGIN_MS),
+                (
+                    expected - ROUND_TRIP_ROUNDING_MS,
+                    expected + ROUND_TRIP_MARGIN_MS,
+                ),
                 "ms",
             )
         })
