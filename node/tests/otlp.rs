@@ -132,7 +132,7 @@ fn start(host: &Host, zookeeper: &ZooKeeperServer, collector: &str) -> Daemon {
     let servers = host.forward(&zookeeper.connect_string());
     let here = format!("{}:7946", host.address());
     let config = host.node_file(&format!(
-        "[zookeeper]\nservers = \"{servers}\"\nsession_timeout = \"1s\"\n\
+        "[zookeeper]\nservers = \"{servers}\"\n\
          [grpc]\nlisten = \"{here}\"\nadvertise = \"{here}\"\n\
          [timing]\nlease = \"1s\"\n[otlp]\nendpoint = \"http://{collector}\"\n"
     ));

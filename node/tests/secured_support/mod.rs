@@ -118,7 +118,7 @@ impl Secured {
              management = [{{ ports = [22], from = [\"198.18.0.0/16\"] }}]\n\
              [node]\nid = \"{id}\"\nname = \"{name}\"\n\
              [admin]\nsocket = \"{directory}/{name}.sock\"\n\
-             [zookeeper]\nservers = \"{servers}\"\nsession_timeout = \"1s\"\n\
+             [zookeeper]\nservers = \"{servers}\"\n\
              auth = {{ user = \"weir\", password_file = \"{directory}/zookeeper.secret\" }}\n\
              [grpc]\nlisten = \"{address}\"\nadvertise = \"{address}\"\n\
              tls = {{ ca_file = \"{directory}/trusted.pem\", \
