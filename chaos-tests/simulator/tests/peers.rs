@@ -15,7 +15,9 @@ fn window(quota: u32, seconds: u64) -> Limit {
 fn bucket(tokens_per_second: u32, burst: u32) -> Limit {
     Limit::Bucket {
         seconds: 1.try_into().expect("it is not zero"),
-        tokens: tokens_per_second.try_into().expect("it is not zero"),
+        tokens: u64::from(tokens_per_second)
+            .try_into()
+            .expect("it is not zero"),
         burst,
     }
 }

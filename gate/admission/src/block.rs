@@ -4,10 +4,7 @@
 //! while it is missing. The bucket has the owner and the guarantees of the limit's counter, and is copied and stored like
 //! any other.
 
-use std::{
-    num::{NonZeroU32, NonZeroU64},
-    time::Duration,
-};
+use std::{num::NonZeroU64, time::Duration};
 
 use weir_counting::{Charge, Counting, Limit, Outcome, Verdict};
 use weir_model::requests::RequestLimit;
@@ -30,7 +27,7 @@ impl Block {
     pub(crate) fn of(limit: &RequestLimit, own: Charge) -> Option<Self> {
         let numbers = Limit::Bucket {
             seconds: NonZeroU64::new(limit.block_for?.as_secs())?,
-            tokens: NonZeroU32::MIN,
+            tokens: NonZeroU64::MIN,
             burst: 1,
         };
         let read = |key, numbers| Charge {

@@ -129,8 +129,10 @@ impl Item {
         *charge = self.rule.shared_charge(
             requester.counting(),
             &requester.shared_key(limit, network),
+            self.allowance,
             *charge,
         );
+        self.part = charge.limit.size();
         self.is_shared = true;
         self.count(Event::Shared);
         Ok(())

@@ -92,16 +92,42 @@ impl Rule {
         self.limit.is_shadow && self.limit.is_strict && !counting.is_ready()
     }
 
-    /// Returns a charge for the counter that a network shares. These counters have room beside the limit's own, and
+    /// Returns the counter that a network shares. These counters have room beside the limit's own, and
     /// keys are hashed onto a fixed number of them, so that they leave room for other limits.
-    pub(crate) fn shared_charge(&self, counting: &Counting, key: &str, own: Charge) -> Charge {
-        let slots = counting.room(&own).shared_counters(self.sharing_limits);
-        let slot = counting.fingerprint(key.as_bytes()) % slots as u64;
-        let key = counting.key(
-            &format!("{}/shared", self.name),
-            [KEY_SPACE, &self.key_name, &slot.to_string()],
-        );
-        Charge { key, ..own }
+    pub(crate) fn shared_counter(&self, counting: &Counting, key: &str, own: &Charge) -> Key {
+        let slots = counting.room(own).shared_counters(self.sharing_limits);
+        let slot = |fingerprint: u64| (fingerprint % slots as u64).to_string();
+        let (name, key) = (format!("{}/shared", self.name), key.as_bytes());
+        match self.region(counting) {
+            Some(region) => region.key(
+                &name,
+                [KEY_SPACE, &self.key_name, &slot(region.fingerprint(key))],
+            ),
+            None => counting.key(
+                &name,
+                [KEY_SPACE, &self.key_name, &slot(counting.fingerprint(key))],
+            ),
+        }
+    }
+
+    /// Returns a charge for that counter. A region has another part of it than of the client's own.
+    pub(crate) fn shared_charge(
+        &self,
+        counting: &Counting,
+        key: &str,
+        allowance: Allowance,
+        own: Charge,
+    ) -> Charge {
+        let key = self.shared_counter(counting, key, &own);
+        let mut charge = Charge { key, ..own };
+        let Some(region) = self.region(counting) else {
+            return charge;
+        };
+        match &mut charge.limit {
+            Limit::Quota { quota, .. } => *quota = allowance.capacity(),
+            rate => *rate = numbers(allowance),
+        }
+        charge.dealt(Some(region.portion()), counting.unix_time())
     }
 
     /// Returns the numbers and the charge of a client's own bucket within the limit's `allowance`; `None` if it has no
@@ -325,7 +351,7 @@ fn tokens_within(allowance: Allowance, time: Duration) -> u32 {
     returned.try_into().unwrap_or(u32::MAX)
 }
 
-pub(crate) const fn numbers(allowance: Allowance) -> Limit {
+pub(crate) fn numbers(allowance: Allowance) -> Limit {
     match allowance {
         Allowance::Rate {
             seconds,
@@ -333,7 +359,7 @@ pub(crate) const fn numbers(allowance: Allowance) -> Limit {
             burst,
         } => Limit::Bucket {
             seconds,
-            tokens,
+            tokens: tokens.into(),
             burst,
         },
         Allowance::Quota { window, quota } => Limit::Quota {

@@ -325,7 +325,7 @@ impl LimitPreview {
                 return Outcome::refusal(Verdict::TooManyKeys, charge, DISPLACED_RETRY_AFTER);
             }
             key = requester.shared_key(&rule.limit, network);
-            charge = rule.shared_charge(counting, &key, charge);
+            charge = rule.shared_charge(counting, &key, allowance, charge);
         }
         let present = counting.read(&[charge]).await[0];
         if matches!(present.verdict, Verdict::Unavailable | Verdict::TooManyKeys) {

@@ -1,6 +1,6 @@
 //! The reset of one key, and the keys that operators type for it.
 
-use std::{collections::BTreeSet, iter::once, net::IpAddr, num::NonZeroU32, time::Duration};
+use std::{collections::BTreeSet, iter::once, net::IpAddr, time::Duration};
 
 use percent_encoding::percent_decode_str;
 use weir_counting::{Charge, Clearing, Counting};
@@ -43,17 +43,6 @@ pub struct ResetKey {
 impl Rule {
     /// Returns the charges that empty a key's counters of all periods, followed by those that end its block.
     pub(crate) fn resets(&self, counting: &Counting, key: &str) -> Vec<Charge> {
-        let reset = |allowance| {
-            self.charge(
-                counting,
-                key,
-                allowance,
-                Terms::default(),
-                0,
-                Duration::ZERO,
-            )
-            .cleared(Some(Clearing::Reset))
-        };
         let mut periods = Vec::new();
         let mut charges = Vec::new();
         for allowance in self.limit.allowances() {
@@ -62,18 +51,15 @@ impl Rule {
                 .filter(|period| !periods.contains(period))
             {
                 periods.push(period);
-                match allowance {
-                    // The parts of very high rates have another period, and so another counter, than those of low ones.
-                    Allowance::Rate { seconds, burst, .. } if self.region(counting).is_some() => {
-                        let rate = |tokens| Allowance::Rate {
-                            seconds,
-                            tokens,
-                            burst,
-                        };
-                        charges.extend([NonZeroU32::MIN, NonZeroU32::MAX].map(rate).map(reset));
-                    }
-                    _ => charges.push(reset(allowance)),
-                }
+                let charge = self.charge(
+                    counting,
+                    key,
+                    allowance,
+                    Terms::default(),
+                    0,
+                    Duration::ZERO,
+                );
+                charges.push(charge.cleared(Some(Clearing::Reset)));
             }
         }
         let blocks = Vec::from_iter(
@@ -126,7 +112,10 @@ impl Rules {
                 let shared = own
                     .iter()
                     .filter(|charge| charge.clearing.is_some() && rule.crowd.is_watched());
-                charges.extend(shared.map(|&charge| rule.shared_charge(counting, &key, charge)));
+                charges.extend(shared.map(|charge| Charge {
+                    key: rule.shared_counter(counting, &key, charge),
+                    ..*charge
+                }));
                 charges.extend(own);
             }
         }

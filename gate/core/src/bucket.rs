@@ -1,9 +1,6 @@
 //! The counter of a token bucket.
 
-use core::{
-    num::{NonZeroU32, NonZeroU64},
-    time::Duration,
-};
+use core::{num::NonZeroU64, time::Duration};
 
 use crate::time::nanos;
 
@@ -13,7 +10,7 @@ pub struct Bucket {
     /// The time at which no token is missing. In a message it counts from the receipt.
     pub full_at_ns: u64,
     /// The tokens for each period, as of the last charge.
-    pub tokens: NonZeroU32,
+    pub tokens: NonZeroU64,
     /// The size of the bucket. It may exceed the burst of a charge, which then uses only a part of it.
     pub burst: u32,
     /// True if all missing tokens were used. Otherwise they may include the part that a smaller burst has cut off, as
@@ -26,7 +23,7 @@ impl Bucket {
     pub(crate) fn with_same_use(
         self,
         seconds: NonZeroU64,
-        tokens: NonZeroU32,
+        tokens: NonZeroU64,
         burst: u32,
         now_ns: u64,
     ) -> Self {
@@ -52,7 +49,7 @@ impl Bucket {
     pub(crate) fn with_same_remainder(
         self,
         seconds: NonZeroU64,
-        tokens: NonZeroU32,
+        tokens: NonZeroU64,
         burst: u32,
         now_ns: u64,
     ) -> Self {
@@ -170,7 +167,7 @@ impl Bucket {
     }
 
     /// Returns the time in which another rate refills the missing tokens.
-    fn debt_at_rate_ns(self, tokens: NonZeroU32, now_ns: u64) -> u64 {
+    fn debt_at_rate_ns(self, tokens: NonZeroU64, now_ns: u64) -> u64 {
         let missing = u128::from(self.debt_ns(now_ns)) * u128::from(self.tokens.get());
         u64::try_from(missing / u128::from(tokens.get())).unwrap_or(u64::MAX)
     }
@@ -185,17 +182,18 @@ impl Bucket {
 }
 
 /// Returns the time between two tokens, rounded up: by at most 0.1 % up to a million tokens/s.
-pub(crate) fn interval_ns(seconds: NonZeroU64, tokens: NonZeroU32) -> u64 {
+pub(crate) fn interval_ns(seconds: NonZeroU64, tokens: NonZeroU64) -> u64 {
     match seconds.get().checked_mul(1_000_000_000) {
-        Some(period_ns) => period_ns.div_ceil(tokens.get().into()),
+        Some(period_ns) => period_ns.div_ceil(tokens.get()),
         None => interval_of_long_period_ns(seconds, tokens),
     }
 }
 
 /// Does so for a period above 584 years, in which the part of a slow rate may be stated.
 #[cold]
-fn interval_of_long_period_ns(seconds: NonZeroU64, tokens: NonZeroU32) -> u64 {
-    nanos(Duration::from_secs(seconds.get()) / tokens.get()).saturating_add(1)
+fn interval_of_long_period_ns(seconds: NonZeroU64, tokens: NonZeroU64) -> u64 {
+    let period_ns = Duration::from_secs(seconds.get()).as_nanos();
+    u64::try_from(period_ns.div_ceil(tokens.get().into())).unwrap_or(u64::MAX)
 }
 
 fn with_cost(debt_ns: u64, hits: i64, interval_ns: u64) -> u64 {

@@ -4,10 +4,7 @@
 //! outdated, and its clock in another window. So the charge keeps the whole number, and the owner deals again
 //! by the portion that came with its lease (rule 25).
 
-use core::{
-    num::{NonZeroU32, NonZeroU64},
-    time::Duration,
-};
+use core::{num::NonZeroU64, time::Duration};
 
 use weir_bucket::mix;
 use weir_model::{
@@ -23,8 +20,8 @@ use crate::{
 };
 
 /// The number of periods for which the part of a rate is stated, so that 35 % of 5/s become 6,300/h. It is the same
-/// for all portions, since each period has its own counter.
-const PERIODS: NonZeroU32 = NonZeroU32::new(3_600).expect("it is not zero");
+/// for all rates and portions, since each period has its own counter.
+const PERIODS: NonZeroU64 = NonZeroU64::new(3_600).expect("it is not zero");
 
 impl Charge {
     /// Returns the charge of a worldwide limit with this region's part in place of the whole numbers, at the wall time
@@ -91,13 +88,13 @@ fn places_of_window(portion: &Portion, period: Period, unix_s: u64) -> Places {
     later.fold(places, |places, span| places & span.places)
 }
 
-/// Returns the same rate for [`PERIODS`] periods. One with too many tokens for that is precise enough as it is.
+/// Returns the same rate for [`PERIODS`] periods.
 fn stretched(mut limit: Limit) -> Limit {
     if let Limit::Bucket {
         seconds, tokens, ..
     } = &mut limit
         && let Some(more) = tokens.checked_mul(PERIODS)
-        && let Some(longer) = seconds.checked_mul(NonZeroU64::from(PERIODS))
+        && let Some(longer) = seconds.checked_mul(PERIODS)
     {
         (*tokens, *seconds) = (more, longer);
     }
@@ -110,9 +107,9 @@ fn reduced(mut limit: Limit, part: u32) -> Limit {
         Limit::Window { quota, .. } | Limit::Quota { quota, .. } => *quota = part.min(*quota),
         Limit::Bucket { tokens, burst, .. } if part < *burst => {
             // A bucket without tokens gets the rate of one, so that its refusals name the time of a whole refill.
-            let slower = u64::from(tokens.get()) * u64::from(part.max(1)) / u64::from(*burst);
-            (*tokens, *burst) = NonZeroU32::new(slower as u32)
-                .map_or((NonZeroU32::MIN, 0), |slower| (slower, part));
+            let slower = u128::from(tokens.get()) * u128::from(part.max(1)) / u128::from(*burst);
+            (*tokens, *burst) = NonZeroU64::new(slower as u64)
+                .map_or((NonZeroU64::MIN, 0), |slower| (slower, part));
         }
         Limit::Bucket { .. } | Limit::Slots { .. } => {}
     }

@@ -42,7 +42,7 @@ pub enum Limit {
         /// The period of the rate.
         seconds: NonZeroU64,
         /// The tokens that return in each period.
-        tokens: NonZeroU32,
+        tokens: NonZeroU64,
         /// The size of the bucket.
         burst: u32,
     },
@@ -153,7 +153,7 @@ impl Limit {
         match self {
             Self::Bucket {
                 seconds, tokens, ..
-            } => self.capacity().min(u64::from(tokens.get()) / seconds),
+            } => self.capacity().min(tokens.get() / seconds),
             _ => self.capacity(),
         }
     }
@@ -313,7 +313,7 @@ impl Charge {
                 }
             ) =>
             {
-                seconds.get().saturating_mul(burst.into()) / u64::from(tokens.get()) > 60
+                seconds.get().saturating_mul(burst.into()) / tokens > 60
             }
             Limit::Window { seconds, .. }
             | Limit::Quota { seconds, .. }

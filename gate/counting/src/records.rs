@@ -1,6 +1,6 @@
 //! Conversions of counters, for messages and for the file.
 
-use std::num::NonZeroU32;
+use std::num::NonZeroU64;
 
 use weir_gate_core::{Bucket, Counter, Key, Record, RecordKind, Window};
 use weir_proto::{
@@ -31,7 +31,7 @@ pub(crate) fn decode_counter(counter: v1::Counter) -> Result<(Key, Counter), Wir
         Kind::Window(v1::Window { count, end_s }) => Counter::Window(Window { count, end_s }),
         Kind::Bucket(bucket) => Counter::Bucket(Bucket {
             full_at_ns: bucket.full_in_ns,
-            tokens: required(NonZeroU32::new(bucket.tokens), "Bucket.tokens")?,
+            tokens: required(NonZeroU64::new(bucket.tokens), "Bucket.tokens")?,
             burst: bucket.burst,
             has_only_use: bucket.has_only_use,
         }),

@@ -162,8 +162,7 @@ impl Regions {
         let due = match limit.larger {
             // The last token may be incomplete.
             Limit::Bucket { tokens, burst, .. } => {
-                (part * u64::from(tokens.get()) * MEASURED.as_secs() / u64::from(burst))
-                    .saturating_sub(1)
+                (part * tokens.get() * MEASURED.as_secs() / u64::from(burst)).saturating_sub(1)
             }
             _ => part,
         };

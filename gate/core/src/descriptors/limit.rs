@@ -133,7 +133,7 @@ impl Rate {
     #[must_use]
     pub fn counter_limit(self, calendar_months: bool) -> CounterLimit {
         let seconds = self.window_seconds();
-        if let (Some(burst), Some(tokens)) = (self.burst, NonZeroU32::new(self.requests)) {
+        if let (Some(burst), Some(tokens)) = (self.burst, NonZeroU64::new(self.requests.into())) {
             return CounterLimit::Bucket {
                 seconds,
                 tokens,

@@ -1,6 +1,6 @@
 //! A region's part of a worldwide limit, at the caller and at the owner.
 
-use std::num::{NonZeroU32, NonZeroU64};
+use std::num::NonZeroU64;
 
 use proptest::prelude::*;
 use weir_gate_core::{Charge, Key, Limit, Verdict};
@@ -41,11 +41,11 @@ proptest! {
     fn parts_add_up_and_have_their_share_of_the_rate(
         (first, second, hash) in (1..50_u32, 1..50_u32, any::<u64>()),
         seconds in prop::sample::select(vec![1, 60, DAY_S, 365 * DAY_S]),
-        tokens in prop_oneof![6..100_u32, 100..3_000_000_u32],
+        tokens in prop_oneof![6..100_u64, 100..3_000_000_u64],
         burst in prop_oneof![1..300_u32, 300_u32..],
     ) {
         let seconds = NonZeroU64::new(seconds).unwrap();
-        let tokens = NonZeroU32::new(tokens).unwrap();
+        let tokens = NonZeroU64::new(tokens).unwrap();
         for whole in [quota(burst), Limit::Bucket { seconds, tokens, burst }] {
             let charge = Charge::new(Key([0, hash]), whole, 1);
             prop_assert_eq!(charge.dealt(None, START).limit, whole);
@@ -93,6 +93,26 @@ fn a_window_before_the_callers_calendar_has_the_least_part() {
 }
 
 #[test]
+fn a_window_with_a_new_start_has_the_parts_of_that_start_and_keeps_each_count() {
+    let [kept, moved, other] = Places::divide(&[10, 30, 60])[..] else {
+        unreachable!()
+    };
+    let changed_ms = millis(START) - 1_000;
+    let [mut giver, mut taker] = [kept | moved, other].map(|places| Portion::new(1, SEED, places));
+    giver.lower(kept, changed_ms);
+    taker.raise(moved, changed_ms);
+    let spent = [giver, taker].map(|portion| {
+        let mut owner = owner_with(&portion);
+        [Some([-1, 23, 47]), None].map(|hours| {
+            let limit = calendars::quota(NonZeroU64::new(DAY_S).unwrap(), hours);
+            let charge = strict(limit, 10).dealt(Some(&portion), START);
+            spend(&mut owner, charge, 0)
+        })
+    });
+    assert_eq!(spent, [[40, 0], [60, 30]]);
+}
+
+#[test]
 fn a_bucket_keeps_its_counter_when_the_portion_falls() {
     let [before, after] = lowered_at(0);
     let [outdated, current] =
@@ -104,6 +124,17 @@ fn a_bucket_keeps_its_counter_when_the_portion_falls() {
     assert_eq!(spend(&mut owner, outdated, 1_000), 5);
     assert_eq!(spend(&mut owner, current, 2_000), 5);
     assert_eq!(spend(&mut owner, outdated, 60_000), 25);
+}
+
+#[test]
+fn a_bucket_keeps_its_counter_at_any_rate() {
+    let [_, quarter] = lowered_at(0);
+    let mut owner = owner_with(&quarter);
+    let spent = [1, 1_000_000, 2_000_000, u32::MAX].map(|rate| {
+        let charge = strict(bucket(rate, 100), 1).dealt(Some(&quarter), START);
+        spend(&mut owner, charge, 0)
+    });
+    assert_eq!(spent, [25, 0, 0, 0]);
 }
 
 #[test]

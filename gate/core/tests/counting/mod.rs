@@ -9,10 +9,7 @@ mod properties;
 mod resets;
 mod strict;
 
-use std::{
-    num::{NonZeroU32, NonZeroU64},
-    time::Duration,
-};
+use std::{num::NonZeroU64, time::Duration};
 
 use weir_bucket::mix;
 use weir_gate_core::{Charge, Decision, Engine, GateId, Key, Limit, Outcome, Phase, Time};
@@ -35,7 +32,7 @@ fn window(quota: u32, seconds: u64) -> Limit {
 }
 
 fn bucket(tokens_per_second: u32, burst: u32) -> Limit {
-    let tokens = NonZeroU32::new(tokens_per_second).expect("a bucket has a rate");
+    let tokens = NonZeroU64::new(tokens_per_second.into()).expect("a bucket has a rate");
     Limit::Bucket {
         seconds: NonZeroU64::MIN,
         tokens,

@@ -2,7 +2,7 @@
 
 use std::{
     fs,
-    num::NonZeroU32,
+    num::NonZeroU64,
     time::{Duration, SystemTime},
 };
 
@@ -51,7 +51,7 @@ fn the_latest_record_of_a_key_holds_until_it_expires() {
         counter: Counter::Bucket(Bucket {
             full_at_ns: seconds * 1_000_000_000,
             has_only_use: false,
-            tokens: NonZeroU32::MIN,
+            tokens: NonZeroU64::MIN,
             burst: 1,
         }),
         ..mark(3, 0)

@@ -1,9 +1,6 @@
 //! Conversions between the engine's messages and frames.
 
-use std::{
-    num::{NonZeroU32, NonZeroU64},
-    time::Duration,
-};
+use std::{num::NonZeroU64, time::Duration};
 
 use weir_gate_core::{
     Answer, Ask, Backup, Block, Boundaries, Charge, Clearing, GateId, Key, Limit, Message, Outcome,
@@ -315,7 +312,7 @@ pub(crate) fn decode_charge(charge: Option<v1::Charge>) -> Result<Charge, WireEr
         key: Key([charge.key_high, charge.key_low]),
         limit: match (
             required(kind, "Charge.kind")?,
-            NonZeroU32::new(charge.tokens),
+            NonZeroU64::new(charge.tokens),
         ) {
             (v1::Kind::Slots, _) => Limit::Slots { slots: quota },
             (v1::Kind::Quota, _) => Limit::Quota {

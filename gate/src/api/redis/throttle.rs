@@ -34,7 +34,7 @@ impl Throttle {
         };
         let limit = Limit::Bucket {
             burst: number::<u32>("MAX_BURST", max_burst, 0)?.saturating_add(1),
-            tokens: number("COUNT", count, 1)?,
+            tokens: number::<NonZeroU32>("COUNT", count, 1)?.into(),
             seconds: number::<NonZeroU32>("PERIOD", period, 1)?.into(),
         };
         if limit.refill_time(limit.capacity()) > Some(MAX_REFILL_TIME) {
@@ -90,7 +90,7 @@ pub(super) async fn delete(counting: &Counting, keys: &[&[u8]]) -> Reply {
     /// The owner finds the buckets whatever their numbers are.
     const ANY_BUCKET: Limit = Limit::Bucket {
         seconds: NonZeroU64::MIN,
-        tokens: NonZeroU32::MIN,
+        tokens: NonZeroU64::MIN,
         burst: 1,
     };
     if keys.is_empty() {

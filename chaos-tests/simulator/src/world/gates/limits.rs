@@ -1,9 +1,6 @@
 //! The request limits of every run.
 
-use std::{
-    num::{NonZeroU32, NonZeroU64},
-    ops::Range,
-};
+use std::{num::NonZeroU64, ops::Range};
 
 use weir_gate_core::{Charge, Key, Limit, Sharing};
 
@@ -219,7 +216,7 @@ const fn quota(seconds: u64, quota: u32) -> Limit {
 }
 
 const fn bucket(rate: u32, burst: u32) -> Limit {
-    let tokens = NonZeroU32::new(rate).expect("a bucket has a rate");
+    let tokens = NonZeroU64::new(rate as u64).expect("a bucket has a rate");
     Limit::Bucket {
         seconds: NonZeroU64::MIN,
         tokens,

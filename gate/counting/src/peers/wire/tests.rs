@@ -22,14 +22,14 @@ const BLOCK: Block = Block {
 };
 const BUCKET: Counter = Counter::Bucket(Bucket {
     full_at_ns: u64::MAX,
-    tokens: NonZeroU32::MAX,
+    tokens: NonZeroU64::MAX,
     burst: u32::MAX - 1,
     has_only_use: true,
 });
 
 #[test]
 fn messages_survive_the_wire() {
-    let (seconds, tokens) = (NonZeroU64::MAX, NonZeroU32::MIN);
+    let (seconds, tokens) = (NonZeroU64::MAX, NonZeroU64::MIN);
     let charge = |limit| Charge {
         key: KEY,
         limit,
