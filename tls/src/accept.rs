@@ -21,7 +21,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::Connected;
 use tracing::{debug, warn};
 
-use crate::{Identity, Security, explain, refusal_log::Refusals, subject};
+use crate::{
+    Identity, Security, credentials::ALPN_REGION, explain, refusal_log::Refusals, subject,
+};
 
 /// Maximum number of open connections. New ones beyond it wait unaccepted, and clients retry.
 pub const MAX_CONNECTIONS: usize = 4_096;
@@ -309,6 +311,13 @@ impl Connection {
     #[must_use]
     pub const fn peer(&self) -> &Peer {
         &self.peer
+    }
+
+    /// Returns true if the client has dialled with [`Expected::OtherRegion`](crate::Expected::OtherRegion). Any client
+    /// can do so, and must get no permission for it.
+    #[must_use]
+    pub fn is_between_regions(&self) -> bool {
+        matches!(&self.stream, Transport::Tls(stream) if stream.get_ref().1.alpn_protocol() == Some(ALPN_REGION))
     }
 }
 

@@ -29,6 +29,8 @@ use crate::{
 
 /// Protocol of connections between daemons.
 pub(crate) const ALPN: &[u8] = b"h2";
+/// The name of HTTP/2 on a link between regions. A server that lacks it chooses [`ALPN`].
+pub(crate) const ALPN_REGION: &[u8] = b"weir-region";
 /// Additional protocol for clients without a certificate: browsers and scrapers of metrics.
 pub(crate) const ALPN_HTTP: &[u8] = b"http/1.1";
 /// Mode bits that let every user read or write a file.
@@ -243,14 +245,17 @@ impl Loaded {
             let clients = WebPkiClientVerifier::builder_with_provider(trusted, provider.clone())
                 .build()
                 .map_err(|error| authority(error.to_string()))?;
-            (builder.with_client_cert_verifier(clients), ALPN)
+            (
+                builder.with_client_cert_verifier(clients),
+                vec![ALPN_REGION, ALPN],
+            )
         } else {
-            (builder.with_no_client_auth(), ALPN_HTTP)
+            (builder.with_no_client_auth(), vec![ALPN_HTTP])
         };
         let mut server = builder
             .with_single_cert(chain.clone(), key.clone_key())
             .map_err(mismatch)?;
-        server.alpn_protocols = vec![alpn.to_vec()];
+        server.alpn_protocols = alpn.into_iter().map(Vec::from).collect();
         // Resumption would admit a client whose certificate is no longer valid.
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
@@ -275,7 +280,10 @@ impl Loaded {
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier))
             .with_client_auth_cert(self.chain.clone(), self.key.clone_key())?;
-        client.alpn_protocols = vec![ALPN.to_vec()];
+        if expected == Expected::OtherRegion {
+            client.alpn_protocols.push(ALPN_REGION.to_vec());
+        }
+        client.alpn_protocols.push(ALPN.to_vec());
         client.resumption = Resumption::disabled();
         client.enable_sni = false;
         Ok(TlsConnector::from(Arc::new(client)))

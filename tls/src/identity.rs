@@ -159,6 +159,8 @@ pub enum Expected {
     Node(NodeId),
     /// Any node of the fleet.
     AnyNode,
+    /// Any node of another region. The handshake marks the connection as a link between regions.
+    OtherRegion,
     /// The gate of this host and no other.
     Gate(NodeId),
     /// Any gate of the fleet.
@@ -171,7 +173,7 @@ impl Expected {
     /// Returns an error message if another peer answers.
     pub(crate) fn check(self, found: Identity) -> Result<(), String> {
         match (self, found.node) {
-            (Self::AnyCertificate, _) | (Self::AnyNode, Some(_)) => Ok(()),
+            (Self::AnyCertificate, _) | (Self::AnyNode | Self::OtherRegion, Some(_)) => Ok(()),
             (Self::AnyGate, _) if found.gate.is_some() => Ok(()),
             (Self::Gate(expected), _) if found.gate == Some(expected) => Ok(()),
             (Self::AnyGate, _) => Err(format!("{found} answers where a gate was expected")),
@@ -228,6 +230,7 @@ mod tests {
             (Expected::AnyGate, [true, false]),
             (Expected::Node(host), [false, true]),
             (Expected::AnyNode, [false, true]),
+            (Expected::OtherRegion, [false, true]),
         ] {
             let found = [gate, node].map(|found| expected.check(found).is_ok());
             assert_eq!(found, accepted, "{expected:?}");

@@ -4,6 +4,7 @@ mod bans;
 mod chart;
 mod commands;
 mod documents;
+mod joining;
 mod membership;
 mod packets;
 mod requests;

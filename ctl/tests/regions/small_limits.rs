@@ -4,7 +4,7 @@ use std::fs;
 
 use weir_testkit::World;
 
-use crate::requests::support::weir_in;
+use crate::requests::support::{weir_in, with_file};
 
 const REGIONS: &str = include_str!("../../../model/language/tests/fixtures/regions.toml");
 
@@ -38,6 +38,7 @@ scope = 'world'
 ";
 
 const SMALL_QUOTA: &str = "warning: limit \"texts\" has a quota of 2,";
+const SMALL_OVERRIDE: &str = "a quota of 1 for \"acme\"";
 
 #[test]
 fn check_takes_the_portions_from_a_regions_file_among_its_files() {
@@ -88,9 +89,18 @@ fn commands_in_a_world_name_small_limits_and_changed_scopes() {
     }
     world.apply("eu", REQUESTS, &[]).expect(0, &[SMALL_QUOTA]);
     let set = ["customer", "set", "acme", "--limit", "texts=1 request/day"];
+    world.weir("eu", &set).expect(0, &[SMALL_OVERRIDE]);
     world
-        .weir("eu", &set)
-        .expect(0, &["a quota of 1 for \"acme\""]);
+        .apply("eu", REQUESTS, &["--dry-run"])
+        .expect(0, &[SMALL_OVERRIDE]);
+    let sheet = "customer,limit,quota\nbolt,texts,7 requests/day\ncask,texts,2 requests/day\n";
+    let imported = with_file(world.node("eu"), "customer import -", sheet);
+    imported.expect(0, &["a quota of 2 for \"cask\""]);
+    assert!(!imported.printed().contains("a quota of 7"));
+    let uneven = world.file("us", &[("us", 55), ("eu", 35), ("ap", 10)]);
+    world
+        .apply("eu", &uneven, &["--dry-run"])
+        .expect(0, &["a quota of 7 for \"bolt\""]);
     world
         .apply("eu", &REQUESTS.replace("world", "fleet"), &[])
         .expect(
@@ -99,18 +109,30 @@ fn commands_in_a_world_name_small_limits_and_changed_scopes() {
         );
     world
         .weir("eu", &["rollback", "--document", "requests"])
-        .expect(0, &[SMALL_QUOTA]);
+        .expect(0, &[SMALL_QUOTA, SMALL_OVERRIDE]);
 
     world
         .apply("eu", PACKETS, &[])
         .expect(1, &["`burst = \"256 packets\"`"]);
+    for (file, name) in [(&*costly, "site"), (PACKETS, "dns")] {
+        let last = &file[file.rfind("[[limit]]").unwrap()..];
+        let copies = (0..63).map(|number| {
+let own = match name {
+"dns" => format!("to = ['192.0.2.{number}']\n"),
+_ => format!("routes = 'r{number}'\n[[route]]\nname = 'r{number}'\npath = '/{number}'\nrespond.status = 200\ncost = 75\n"),
+};
+last.replace(name, &format!("{name}-{number}")) + &own
+});
+        world
+            .apply("eu", &format!("{file}{}", String::from_iter(copies)), &[])
+            .expect(1, &["`burst = ", "further errors"]);
+    }
     let packets = PACKETS.replace("100", "256");
     world.apply("eu", &packets, &[]).text();
     world
         .apply("eu", &packets.replace("world", "fleet"), &["--dry-run"])
         .expect(0, &["scope: world → fleet", "gets the whole rate"]);
 
-    let uneven = world.file("us", &[("us", 55), ("eu", 35), ("ap", 10)]);
     world
         .apply("us", &uneven, &[])
         .expect(1, &["`burst = \"640 packets\"`"]);

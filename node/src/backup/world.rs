@@ -47,8 +47,8 @@ pub(super) const fn lacks_record(stored: &StoredWorld) -> bool {
 
 /// Returns the region from which this fleet copies documents, API keys and overrides.
 pub(super) fn followed_source(stored: &StoredWorld) -> Option<&str> {
-    let state = stored.state.as_ref()?;
-    (state.own().is_some() && !state.is_source()).then_some(&state.record().source)
+    let state = stored.as_member()?;
+    (!state.is_source()).then_some(&state.record().source)
 }
 
 /// Returns the step that adds a record, if all hosts can read it.

@@ -53,7 +53,7 @@ impl Regions {
     /// Returns the names of the other regions that have joined, if this fleet is a member.
     pub(super) fn others(&self) -> Vec<String> {
         let stored = self.world.stored();
-        let member = stored.state.iter().filter(|state| state.own().is_some());
+        let member = stored.as_member().into_iter();
         let regions = member.flat_map(|state| &state.record().regions);
         let others =
             regions.filter(|region| region.fleet.is_some() && region.name != self.world.name());

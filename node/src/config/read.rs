@@ -9,7 +9,10 @@ use weir_language::{
     quantity::{self, Reading},
 };
 use weir_loader::Sizes;
-use weir_model::NodeId;
+use weir_model::{
+    NodeId,
+    world::{MAX_NAME_BYTES, is_region_name},
+};
 
 use super::{
     Account, Coordinator, DEFAULT_BPFFS, DEFAULT_LEASE, DEFAULT_SESSION_TIMEOUT, DEFAULT_SOCKET,
@@ -20,8 +23,6 @@ use super::{
 
 /// Longest path of a unix socket: `sun_path` without the terminating zero.
 const SOCKET_PATH_BYTES: usize = 107;
-/// Longest name of a fleet or a node.
-const NAME_BYTES: usize = 63;
 const TICK: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_secs(10);
 const LEASE: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(60);
 const SESSION_TIMEOUT: RangeInclusive<Duration> =
@@ -123,22 +124,26 @@ fn fleet(root: &mut Table<'_>, kind: Option<Kind>, overrides: &Overrides) -> Opt
 }
 
 fn fleet_name(text: &str) -> Result<String, Diagnostic> {
-    let allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-    check_name(text, allowed, "a-z, 0-9 and -")
+    check_name(text, is_region_name, "a-z, 0-9 and -")
 }
 
 fn node_name(text: &str) -> Result<String, Diagnostic> {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-    check_name(text, allowed, "ASCII letters, digits, -, _ and .")
+    let is_name =
+        |text: &str| (1..=MAX_NAME_BYTES).contains(&text.len()) && text.bytes().all(allowed);
+    check_name(text, is_name, "ASCII letters, digits, -, _ and .")
 }
 
-fn check_name(text: &str, allowed: fn(u8) -> bool, what: &str) -> Result<String, Diagnostic> {
-    let is_name = |text: &str| (1..=NAME_BYTES).contains(&text.len()) && text.bytes().all(allowed);
+fn check_name(
+    text: &str,
+    is_name: impl Fn(&str) -> bool,
+    what: &str,
+) -> Result<String, Diagnostic> {
     if is_name(text.trim()) {
         return Ok(text.trim().to_owned());
     }
     let diagnostic = Diagnostic::new(format!(
-        "\"{}\" is not a name: 1 to {NAME_BYTES} of {what}",
+        "\"{}\" is not a name: 1 to {MAX_NAME_BYTES} of {what}",
         text.escape_debug()
     ));
     let meant = text.trim().to_lowercase().replace(['_', ' ', '.'], "-");

@@ -26,7 +26,9 @@ use crate::{
     experiments::Follower,
     rpc::{
         Reply, author,
-        versions::{change_to_proto, lost_state, policy_status, rollout_warning, trial_time},
+        versions::{
+            change_to_proto, lines, lost_state, policy_status, rollout_warning, trial_time,
+        },
     },
 };
 
@@ -54,8 +56,7 @@ impl Daemon {
         let policy = match checked.into_result() {
             Ok(policy) => policy,
             Err(problems) => {
-                let lines: Vec<String> = problems.iter().map(ToString::to_string).collect();
-                let _ = reply_to.send(Reply::Refused(Status::invalid_argument(lines.join("\n"))));
+                let _ = reply_to.send(Reply::Refused(Status::invalid_argument(lines(&problems))));
                 return;
             }
         };

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::rpc::{
     Reply, author,
-    versions::{check_rollback, entry_to_proto, policy_status},
+    versions::{check_rollback, entry_to_proto, lines, policy_status},
 };
 
 type ReplySender<T> = oneshot::Sender<Reply<T>>;
@@ -208,8 +208,7 @@ async fn roll_back(
     let checked = weir_language::check(weir_language::splits::base(&document));
     check_readers(readers, checked.need.as_ref()).map_err(Status::failed_precondition)?;
     let policy = checked.into_result().map_err(|problems| {
-        let lines: Vec<String> = problems.iter().map(ToString::to_string).collect();
-        let problems = lines.join("\n");
+        let problems = lines(&problems);
         let message = format!("revision {target} is no longer a valid document:\n{problems}");
         Status::failed_precondition(message)
     })?;

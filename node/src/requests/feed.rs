@@ -37,8 +37,7 @@ pub struct FeedService {
 impl FeedService {
     /// Creates the gRPC server.
     #[must_use]
-    pub fn server(copy: LocalCopy, bans: Bans) -> FeedServer<Self> {
-        let old_gates = OldGates::start(copy.store().clone());
+    pub(crate) fn server(copy: LocalCopy, bans: Bans, old_gates: OldGates) -> FeedServer<Self> {
         FeedServer::new(Self {
             copy,
             bans,

@@ -108,6 +108,8 @@ impl LocalCopy {
         .await?;
         self.check_readers_of(&new, &document.requests).await?;
         report.warnings.extend(absent);
+        let too_small = self.warn_of_small_overrides(&new, document);
+        report.warnings.extend(too_small.await);
         let count = new.len();
         if !is_dry_run && count > 0 {
             info!(count, author, "importing overrides");

@@ -13,17 +13,17 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The levels of the gates that follow this node.
 #[derive(Clone, Debug)]
-pub(super) struct OldGates(watch::Sender<Vec<u32>>);
+pub(crate) struct OldGates(watch::Sender<Vec<u32>>);
 
 impl OldGates {
-    pub(super) fn start(store: RequestsStore) -> Self {
+    pub(crate) fn start(store: RequestsStore) -> Self {
         let (sender, levels) = watch::channel(Vec::new());
         tokio::spawn(register_each(store, levels));
         Self(sender)
     }
 
     /// Counts a gate with this level until its feed has ended.
-    pub(super) async fn count_during(&self, level: u32, feed: impl Future<Output = ()>) {
+    pub(crate) async fn count_during(&self, level: u32, feed: impl Future<Output = ()>) {
         let level = level.max(UNSTATED_LEVEL);
         if level >= LANGUAGE_LEVEL {
             return feed.await;

@@ -46,7 +46,7 @@ impl LocalCopy {
         self.change_overrides(new.iter().cloned().map(Change::Put).collect())
             .await?;
         log(&new, request.author, "override set");
-        let too_small = self.warn_of_small_overrides(new.clone(), document.clone());
+        let too_small = self.warn_of_small_overrides(&new, document.clone());
         reply.warnings.extend(too_small.await);
         reply
             .warnings

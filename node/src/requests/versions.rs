@@ -22,7 +22,8 @@ use super::{
 use crate::rpc::{
     author,
     versions::{
-        change_to_proto, check_rollback, entry_to_proto, policy_status, rollout_warning, trial_time,
+        change_to_proto, check_rollback, entry_to_proto, lines, policy_status, rollout_warning,
+        trial_time,
     },
 };
 
@@ -283,9 +284,4 @@ impl LocalCopy {
             .await
             .map_err(|error| Status::internal(error.to_string()))
     }
-}
-
-fn lines(problems: &[impl ToString]) -> String {
-    let lines: Vec<String> = problems.iter().map(ToString::to_string).collect();
-    lines.join("\n")
 }

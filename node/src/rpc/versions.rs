@@ -156,3 +156,21 @@ fn rollout(records: &[Record], is_for_packets: bool) -> Option<&Record> {
         .filter(|one| one.is_rollout && one.phase.is_live());
     rollouts.find(|one| one.experiment.changes_packets() == is_for_packets)
 }
+
+/// Returns the problems of a file, one on each line, for the message of a [`Status`].
+pub(crate) fn lines(problems: &[impl ToString]) -> String {
+    /// Maximum length of the lines in their header. Clients drop a response that has 16 KiB of headers.
+    const MAX_ENCODED_BYTES: usize = 12 * 1_024;
+    let mut lines = Vec::new();
+    let mut encoded_bytes = 0;
+    for line in problems.iter().map(ToString::to_string) {
+        let escaped = line.bytes().filter(|byte| !byte.is_ascii_alphanumeric());
+        encoded_bytes += line.len() + 2 * escaped.count() + "%0A".len();
+        if encoded_bytes > MAX_ENCODED_BYTES {
+            lines.push("further errors are left out".to_owned());
+            break;
+        }
+        lines.push(line);
+    }
+    lines.join("\n")
+}

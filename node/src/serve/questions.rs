@@ -7,7 +7,7 @@ use weir_console::Recorder;
 use weir_coord::grpc::Security;
 use weir_proto::{
     MAX_MESSAGE_BYTES,
-    admin::v1::{StatusRequest, admin_server::Admin as _},
+    admin::v1::{StatusReply, StatusRequest, admin_server::Admin as _},
     gate::v1::{
         GateQuestion, GateReply,
         gate_question::Kind,
@@ -21,6 +21,7 @@ use super::{
     admin::{AdminService, questions_of},
     figures, files,
     gate::GateRelay,
+    regions::is_relayed,
     tail,
 };
 use crate::rpc::{
@@ -61,8 +62,19 @@ impl QuestionsService {
     }
 
     /// Asks the live members, in the order in which they accept a connection, until one has a gate.
-    async fn ask_members(&self, question: GateQuestion) -> Result<Response<GateReply>, Status> {
+    async fn ask_members(
+        &self,
+        request: Request<GateQuestion>,
+    ) -> Result<Response<GateReply>, Status> {
         let status = self.admin.status(Request::new(StatusRequest {})).await?;
+        if is_reset_of_other_region(&request) && has_no_counters(status.get_ref()) {
+            return Ok(Response::new(GateReply {
+                json: serde_json::json!({ "existed": false }).to_string(),
+                text: "this region has no gates, and so no counters".to_owned(),
+                ..GateReply::default()
+            }));
+        }
+        let question = request.into_inner();
         let members = status.into_inner().members.into_iter();
         let live = members
             .filter(|member| member.live)
@@ -111,11 +123,26 @@ impl Questions for QuestionsService {
         }
         match self.relay.ask(request.get_ref().clone()).await {
             Err(status) if status.code() == Code::FailedPrecondition && !is_forwarded(&request) => {
-                self.ask_members(request.into_inner()).await
+                self.ask_members(request).await
             }
             reply => reply.map(Response::new),
         }
     }
+}
+
+fn is_reset_of_other_region(request: &Request<GateQuestion>) -> bool {
+    match request.get_ref().kind {
+        Some(Kind::CallReset(_)) => true,
+        Some(Kind::Reset(_)) => is_relayed(request),
+        _ => false,
+    }
+}
+
+/// Returns true if the leader lists no gate. It also lists a stopped one, whose counters would return from its disk.
+fn has_no_counters(status: &StatusReply) -> bool {
+    let members = || status.members.iter();
+    let is_from_leader = members().any(|member| member.last_report_ms.is_some());
+    is_from_leader && !status.lacks_leader && members().all(|member| member.gate.is_none())
 }
 
 async fn as_json(object: impl Serialize + Send + 'static) -> Result<Response<GateReply>, Status> {

@@ -1,11 +1,14 @@
 //! The event loop, and the services that run in it beside the daemon.
 
-use std::{net::TcpListener, os::unix::net::UnixListener, time::Duration};
+use std::{io, net::TcpListener, os::unix::net::UnixListener, time::Duration};
 
 use anyhow::Context;
-use tokio::sync::watch;
-use tokio_stream::wrappers::UnixListenerStream;
-use tonic::transport::Server;
+use tokio::sync::{mpsc, watch};
+use tokio_stream::{
+    StreamExt as _,
+    wrappers::{ReceiverStream, UnixListenerStream},
+};
+use tonic::{service::Routes, transport::Server};
 use tracing::error;
 use weir_console::Recorder;
 use weir_coord::{
@@ -14,6 +17,7 @@ use weir_coord::{
     zookeeper::{self, PlainSession},
 };
 use weir_proto::tunnel::CONNECTION_WINDOW_BYTES;
+use weir_tls::Connection;
 
 use crate::{
     backup::BackupsService,
@@ -21,7 +25,7 @@ use crate::{
     experiments::ExperimentsService,
     judging::CountsService,
     replication::{BanCopiesService, DocumentsService},
-    requests::{FeedService, LocalCopy, RequestsService, services_of},
+    requests::{FeedService, LocalCopy, OldGates, RequestsService, services_of},
     rpc::RequestSender,
     serve::{
         admin::AdminService,
@@ -38,6 +42,9 @@ use crate::{
 
 /// Time after which a peer that does not answer a ping is disconnected.
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The same for a node of another region. At a round trip of 240 ms, two lost packets delay a response by more than a
+/// second. The dialling node detects failures by its own pings, so this timeout only frees abandoned connections.
+const REGION_KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum number of concurrent requests and streams on one connection. Further ones have to wait.
 const MAX_CONCURRENT_REQUESTS: u32 = 32;
 
@@ -75,10 +82,10 @@ pub(super) fn serve_locally(
                 request_sender.clone(),
                 security.clone(),
             ))
-            .add_optional_service(DocumentsService::server(
-                copy.clone(),
-                request_sender.clone(),
-            ))
+            .add_optional_service(
+                copy.clone()
+                    .map(|copy| DocumentsService::server(copy, request_sender.clone())),
+            )
             .add_service(BansService::server(bans, request_sender.clone()))
             .add_service(AdminService::server(request_sender, security))
             .add_service(RegionsService::server(copy.clone()))
@@ -115,6 +122,7 @@ pub(super) fn serve_gates(
     counts: &CountsService,
 ) -> anyhow::Result<()> {
     let listener = tokio::net::UnixListener::from_std(listener).context("socket for gates")?;
+    let old_gates = OldGates::start(copy.store().clone());
     let services = Server::builder()
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .add_service(leases.server())
@@ -123,10 +131,13 @@ pub(super) fn serve_gates(
         .add_service(counts.tallies())
         .add_service(counts.rows())
         .add_service(EndpointsService::server(discovered))
-        .add_service(ExperimentFeedService::server(copy.experiments()))
+        .add_service(ExperimentFeedService::server(
+            copy.experiments(),
+            old_gates.clone(),
+        ))
         .add_service(OffendersService::server(copy.document(), request_sender))
         .add_service(OutgoingResets::server(&copy))
-        .add_service(FeedService::server(copy, bans));
+        .add_service(FeedService::server(copy, bans, old_gates));
     tokio::spawn(async move {
         let incoming = UnixListenerStream::new(listener);
         if let Err(error) = services.serve_with_incoming(incoming).await {
@@ -186,24 +197,26 @@ pub(super) fn serve_fleet(
     let (coordination, inbound) = AttachService::new(streams);
     tokio::spawn(async move {
         let questions = QuestionsService::new(traffic, request_sender.clone(), security.clone());
-        let resets = copy
-            .as_ref()
-            .map(|copy| IncomingResets::server(copy, questions.clone()));
-        let router = Server::builder()
-            .layer(RelayLayer::new(copy.as_ref()))
-            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            .http2_keepalive_interval(Some(KEEP_ALIVE_TIMEOUT))
-            .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
-            .max_concurrent_streams(Some(MAX_CONCURRENT_REQUESTS))
+        let mut routes = Routes::builder();
+        if let Some(counts) = &counts {
+            routes
+                .add_service(counts.tallies())
+                .add_service(counts.rows());
+        }
+        if let Some(copy) = &copy {
+            routes
+                .add_service(BanCopiesService::server(copy.world(), &bans))
+                .add_service(IncomingResets::server(copy, questions.clone()))
+                .add_service(DocumentsService::server(
+                    copy.clone(),
+                    request_sender.clone(),
+                ))
+                .add_service(LinkService::server(copy));
+        }
+        let relay = RelayLayer::new(copy.as_ref());
+        routes
             .add_service(coordination)
-            .add_optional_service(counts.as_ref().map(CountsService::tallies))
-            .add_optional_service(counts.as_ref().map(CountsService::rows))
             .add_service(tunnels.exit())
-            .add_optional_service(
-                copy.as_ref()
-                    .map(|copy| BanCopiesService::server(copy.world(), &bans)),
-            )
-            .add_optional_service(resets)
             .add_service(questions.server())
             .add_service(ExperimentsService::server(
                 copy.clone(),
@@ -215,21 +228,50 @@ pub(super) fn serve_fleet(
                 request_sender.clone(),
                 security.clone(),
             ))
-            .add_optional_service(DocumentsService::server(
-                copy.clone(),
-                request_sender.clone(),
-            ))
             .add_service(BansService::server(bans, request_sender.clone()))
             .add_service(AdminService::server(request_sender, security.clone()))
             .add_service(RegionsService::server(copy.clone()))
-            .add_optional_service(copy.as_ref().map(LinkService::server))
             .add_service(RequestsService::server(copy));
         let incoming = grpc::incoming(listener, security);
-        if let Err(error) = router.serve_with_incoming(incoming).await {
+        if let Err(error) = serve_connections(incoming, relay, routes.routes()).await {
             error!(%error, "the service for other nodes has failed");
         }
     });
     Ok(inbound)
+}
+
+/// Serves the links of other regions apart from all other connections, since a server has only one timeout for pings.
+async fn serve_connections(
+    mut incoming: ReceiverStream<io::Result<Connection>>,
+    relay: RelayLayer,
+    routes: Routes,
+) -> Result<(), tonic::transport::Error> {
+    let start = |keep_alive_timeout| {
+        let (sender, connections) = mpsc::channel(1);
+        let server = Server::builder()
+            .layer(relay.clone())
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+            .http2_keepalive_interval(Some(KEEP_ALIVE_TIMEOUT))
+            .http2_keepalive_timeout(Some(keep_alive_timeout))
+            .max_concurrent_streams(Some(MAX_CONCURRENT_REQUESTS))
+            .add_routes(routes.clone())
+            .serve_with_incoming(ReceiverStream::new(connections));
+        (sender, server)
+    };
+    let (to_fleet, fleet) = start(KEEP_ALIVE_TIMEOUT);
+    let (to_regions, regions) = start(REGION_KEEP_ALIVE_TIMEOUT);
+    let distribute = async move {
+        while let Some(connection) = incoming.next().await {
+            let server = match &connection {
+                Ok(connection) if connection.is_between_regions() => &to_regions,
+                _ => &to_fleet,
+            };
+            // A server that has ended returns its own error.
+            let _ = server.send(connection).await;
+        }
+        Ok(())
+    };
+    tokio::try_join!(distribute, fleet, regions).map(drop)
 }
 
 pub(super) fn serve_http(

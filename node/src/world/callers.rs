@@ -38,10 +38,7 @@ impl World {
         let stored = self.stored();
         let region = || {
             let fleet = request.metadata().get(FLEET)?.to_str().ok()?.parse().ok()?;
-            let state = stored
-                .state
-                .as_ref()
-                .filter(|state| state.own().is_some())?;
+            let state = stored.as_member()?;
             Some(state.record().region_of(FleetId(fleet))?.name.clone())
         };
         region().ok_or_else(|| {

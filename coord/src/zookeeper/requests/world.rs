@@ -41,14 +41,16 @@ impl StoredWorld {
         self.state.as_ref().map(RegionState::portion)
     }
 
+    /// Returns the state if this fleet is a region of its record. A removed or replaced fleet is none.
+    #[must_use]
+    pub fn as_member(&self) -> Option<&RegionState> {
+        self.state.as_ref().filter(|state| state.own().is_some())
+    }
+
     /// Returns the era and the fleet of the source; `None` unless this fleet is a region.
     #[must_use]
     pub fn source(&self) -> Option<(u64, FleetId)> {
-        let record = self
-            .state
-            .as_ref()
-            .filter(|state| state.own().is_some())?
-            .record();
+        let record = self.as_member()?.record();
         Some((record.era, record.source_fleet()?))
     }
 }

@@ -16,7 +16,11 @@ use weir_coord::{
 use weir_coord_core::leader::PortionDelay;
 use weir_model::{Policy, PolicyVersion, Term, names::join_names};
 
-use crate::{daemon::Daemon, rpc::DaemonRequest, world::World};
+use crate::{
+    daemon::Daemon,
+    rpc::{DaemonRequest, versions},
+    world::World,
+};
 
 /// Pause after a failed attempt. Attempts go on for as long as this node leads.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -192,7 +196,7 @@ impl Daemon {
         });
         let lines: Vec<String> = problems.iter().flatten().map(ToString::to_string).collect();
         match state.is_source() && !lines.is_empty() {
-            true => Err(Status::invalid_argument(lines.join("\n"))),
+            true => Err(Status::invalid_argument(versions::lines(&lines))),
             false => Ok(lines),
         }
     }

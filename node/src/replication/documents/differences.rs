@@ -2,6 +2,10 @@
 
 use tonic::{Status, transport::Channel};
 use weir_coord::zookeeper::{NO_LIMITS, table::Row};
+use weir_model::{
+    names::join_names,
+    requests::{ApiKey, Override},
+};
 use weir_system::in_background;
 
 use super::receiving::{Received, client};
@@ -10,7 +14,8 @@ use crate::{
     requests::{LocalCopy, status},
 };
 
-/// Clauses such as "the requests file" or "12 API keys". A fleet does not lose what it merely lacks.
+/// Clauses such as "the requests file" or "12 API keys (…)", with the first names. A fleet does not lose what it
+/// merely lacks.
 #[derive(Debug, Default)]
 pub(crate) struct Differences {
     /// The losses of this fleet if it follows the other.
@@ -42,9 +47,13 @@ fn losses(subject: Subject, own: &Content, other: &Received, now_ms: u64) -> [Op
             [&own.text, &other.text]
                 .map(|text| (text != NO_LIMITS).then(|| subject.title().to_owned()))
         }
-        (Content::Keys(own), Received::Keys(other)) => lost_rows("API key", own, other, now_ms),
+        (Content::Keys(own), Received::Keys(other)) => {
+            let name = |key: &ApiKey| format!("{} of {:?}", key.id(), key.customer);
+            lost_rows("API key", name, own, other, now_ms)
+        }
         (Content::Overrides(own), Received::Overrides(other)) => {
-            lost_rows("override", own, other, now_ms)
+            let name = |one: &Override| format!("{:?} {}", one.customer, one.setting.subject());
+            lost_rows("override", name, own, other, now_ms)
         }
         _ => [None, None],
     }
@@ -52,13 +61,15 @@ fn losses(subject: Subject, own: &Content, other: &Received, now_ms: u64) -> [Op
 
 fn lost_rows<R: Row>(
     noun: &str,
+    name: impl Fn(&R) -> String,
     own: &Rows<R>,
     other: &Rows<R>,
     now_ms: u64,
 ) -> [Option<String>; 2] {
-    [own.missing_in(other, now_ms), other.missing_in(own, now_ms)].map(|rows| match rows.count() {
-        0 => None,
-        1 => Some(format!("1 {noun}")),
-        count => Some(format!("{count} {noun}s")),
+    [own.missing_in(other, now_ms), other.missing_in(own, now_ms)].map(|rows| {
+        let names = Vec::from_iter(rows.map(|(row, _)| name(row)));
+        let count = names.len();
+        let plural = if count == 1 { "" } else { "s" };
+        Some(format!("{count} {noun}{plural} ({})", join_names(names)?))
     })
 }

@@ -30,15 +30,9 @@ use crate::{
 pub(crate) struct DocumentsService(Files);
 
 impl DocumentsService {
-    /// Creates the gRPC server; `None` on a host without ZooKeeper.
-    pub(crate) fn server(
-        copy: Option<LocalCopy>,
-        daemon: RequestSender,
-    ) -> Option<DocumentsServer<Self>> {
-        Some(DocumentsServer::new(Self(Files {
-            copy: copy?,
-            daemon,
-        })))
+    /// Creates the gRPC server.
+    pub(crate) fn server(copy: LocalCopy, daemon: RequestSender) -> DocumentsServer<Self> {
+        DocumentsServer::new(Self(Files { copy, daemon }))
     }
 
     fn sender(&self, request: &v1::CopyRequest) -> Result<(Sender, Parts), Status> {
@@ -115,7 +109,7 @@ impl Documents for DocumentsService {
         check_permission(&request, Role::Read)?;
         let subject = subject_from_wire(request.get_ref().subject())?;
         let stored = self.0.copy.world().stored();
-        let Some(state) = stored.state.as_ref().filter(|state| state.own().is_some()) else {
+        let Some(state) = stored.as_member() else {
             return Ok(Response::new(v1::LatestReply::default()));
         };
         let latest = match state.is_source() || is_forwarded(&request) {

@@ -3,23 +3,29 @@
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
-use weir_model::experiment::{LEVEL, Record};
+use weir_model::{
+    experiment::{LEVEL, Record},
+    world::WORLD_LEVEL,
+};
 use weir_proto::gate::v1::{
     FollowExperimentsRequest, LiveExperiments,
     experiment_feed_server::{ExperimentFeed, ExperimentFeedServer},
 };
 
-use crate::requests::RecordsWatch;
+use crate::requests::{OldGates, RecordsWatch};
 
 /// The gRPC service.
 #[derive(Debug)]
-pub struct ExperimentFeedService(RecordsWatch);
+pub struct ExperimentFeedService {
+    records: RecordsWatch,
+    old_gates: OldGates,
+}
 
 impl ExperimentFeedService {
     /// Creates the server. It sends nothing while the records are unknown, so gates keep theirs.
     #[must_use]
-    pub fn server(records: RecordsWatch) -> ExperimentFeedServer<Self> {
-        ExperimentFeedServer::new(Self(records))
+    pub(crate) fn server(records: RecordsWatch, old_gates: OldGates) -> ExperimentFeedServer<Self> {
+        ExperimentFeedServer::new(Self { records, old_gates })
     }
 }
 
@@ -32,14 +38,19 @@ impl ExperimentFeed for ExperimentFeedService {
         request: Request<FollowExperimentsRequest>,
     ) -> Result<Response<Self::FollowStream>, Status> {
         let (sender, messages) = mpsc::channel(1);
-        let records = self.0.clone();
+        let records = self.records.clone();
         let level = request.get_ref().reads.max(LEVEL);
-        tokio::spawn(async move {
+        let feed = async move {
             tokio::select! {
                 _ = send_each(records, level, &sender) => {}
                 () = sender.closed() => {}
             }
-        });
+        };
+        // A gate that serves only Envoy states its level nowhere else. It reads no requests file, but it owns counters,
+        // and has to confine them to a region's portion.
+        let supported = level.max(WORLD_LEVEL - 1);
+        let old_gates = self.old_gates.clone();
+        tokio::spawn(async move { old_gates.count_during(supported, feed).await });
         Ok(Response::new(ReceiverStream::new(messages)))
     }
 }

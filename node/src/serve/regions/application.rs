@@ -16,6 +16,7 @@ use weir_system::in_background;
 
 use crate::{
     requests::{LocalCopy, status},
+    rpc::versions::lines,
     world::World,
 };
 
@@ -93,25 +94,6 @@ impl<'a> Application<'a> {
     /// Returns true if the operator has declared the fleet of this region gone for good.
     pub(super) fn is_powered_off(&self, name: &str) -> bool {
         self.request.powered_off.iter().any(|gone| gone == name)
-    }
-
-    /// Returns the warnings for limits that are small for these portions, or an error if one cannot work.
-    pub(super) async fn check_limits(&self, record: &WorldRecord) -> Result<Vec<String>, Status> {
-        let documents = self.copy.store().in_force().await.map_err(status)?;
-        let members = record.regions.clone();
-        let fit = in_background(move || {
-            let parts = Vec::from_iter(
-                members
-                    .iter()
-                    .map(|region| (region.name.as_str(), region.places)),
-            );
-            regions::fit(&parts, &documents.limits, &documents.requests.text)
-        })
-        .await;
-        match fit.errors.is_empty() {
-            true => Ok(fit.warnings),
-            false => Err(Status::failed_precondition(fit.errors.join("\n"))),
-        }
     }
 
     /// Returns a warning if the source of the file will replace data of a region, or an error without `--force`.
@@ -196,11 +178,7 @@ impl<'a> Application<'a> {
 /// Checks a regions file in another thread, since a large one would delay the daemon's tick.
 pub(super) async fn parse(text: String) -> Result<RegionsFile, Status> {
     let checked = in_background(move || regions::check(&text).into_result()).await;
-    checked.map_err(|problems| {
-        Status::invalid_argument(
-            Vec::from_iter(problems.iter().map(ToString::to_string)).join("\n"),
-        )
-    })
+    checked.map_err(|problems| Status::invalid_argument(lines(&problems)))
 }
 
 /// Returns the latest state of a fleet that has to be in a world.

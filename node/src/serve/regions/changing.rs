@@ -39,7 +39,7 @@ impl Application<'_> {
             .region(&record.source)
             .expect("the source of a record is a region");
         let contact = self.world.reach(&self.with_new_nodes(source)).await.map_err(|error| {
-            Status::unavailable(format!(
+            Status::new(error.code(), format!(
                 "the source {0} is unreachable: {error}. If it is gone for good, name another `source`, and apply the file \
                  there with `--powered-off {0}`",
                 source.name
@@ -77,7 +77,7 @@ impl Application<'_> {
             warnings = self.check_new_source(&after, &contacts).await?;
         }
         if !before.has_portions_of(&self.file) {
-            warnings.extend(self.check_limits(&after).await?);
+            warnings.extend(self.copy.check_portions(&after).await?);
         }
         let gains = |region: &&Region| {
             !before

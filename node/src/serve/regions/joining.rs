@@ -63,9 +63,9 @@ impl Application<'_> {
                  begin a new world"
             )));
         }
-        let silent = contacts
-            .iter()
-            .filter(|(_, contact)| matches!(contact, Err(LinkError::Down(_))));
+        let silent = contacts.iter().filter(|(_, contact)| {
+            matches!(contact, Err(LinkError::Down(_) | LinkError::Refused(_)))
+        });
         warnings.extend(join_names(silent.map(|(region, _)| region)).map(|regions| {
             format!(
                 "a new world begins, without a response from {regions}. If this fleet is to replace the source of an existing \
@@ -76,7 +76,7 @@ impl Application<'_> {
             .map_err(|error| Status::internal(format!("no random numbers: {error}")))?;
         let seed = WorldSeed([seed as u64, (seed >> u64::BITS) as u64]);
         let record = records::first(&self.file, self.fleet, seed, random_id());
-        warnings.extend(self.check_limits(&record).await?);
+        warnings.extend(self.copy.check_portions(&record).await?);
         self.enter(record.into(), warnings).await
     }
 

@@ -123,7 +123,7 @@ impl Relay {
             region: region.as_deref(),
         };
         let stored = world.stored();
-        let as_member = stored.state.as_ref().filter(|state| state.own().is_some());
+        let as_member = stored.as_member();
         match call.route(world.name(), as_member.map(|state| &*state.record().source))? {
             Route::Here => Ok(self.run_here(uri, request).await),
             Route::DryRunHere(refusal) => {

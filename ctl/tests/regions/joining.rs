@@ -1,0 +1,143 @@
+//! Fleets that differ from the source: by their data, their gates, and their distance.
+
+use std::{io, net::TcpStream};
+
+use tokio::runtime::{Builder, Runtime};
+use tonic::transport::Endpoint;
+use weir_model::world::WORLD_LEVEL;
+use weir_proto::{
+    admin::v1::{StatusRequest, admin_client::AdminClient},
+    gate::v1::{FollowExperimentsRequest, experiment_feed_client::ExperimentFeedClient},
+};
+use weir_testkit::{DEADLINE, World, http, wait_until};
+use weir_tls::{Credentials, Expected, Security, TlsFiles, connect_over};
+
+use crate::requests::{
+    actions::take,
+    support::{add_key, weir, with_file},
+};
+
+const REQUESTS: &str = r#"version = 2
+auth = [{ name = "partners", api_keys = {} }]
+route = [{ name = "api", path = "/api", auth = "partners", respond.status = 200 }]
+action = [{ name = "sms" }]
+limit = [{ name = "all", actions = "sms", per = "customer", rate = "900 requests/day", burst = "900 requests", promise = "strict", scope = "world", reset = true }]
+"#;
+
+#[test]
+fn a_fleet_with_other_data_and_gates_becomes_a_region() {
+    let world = World::unjoined();
+    let file = world.file("us", &World::PORTIONS);
+    for region in ["us", "eu"] {
+        world.apply(region, REQUESTS, &[]).text();
+    }
+    world.apply("us", &file, &[]).text();
+    an_old_gate_for_envoy_prevents_the_join(&world, &file);
+    the_replaced_records_are_listed(&world, &file);
+    world.apply("eu", &file, &["--force"]).text();
+    world.apply("ap", &file, &[]).text();
+    world.wait_until_settled();
+    resets_need_only_the_regions_with_counters(&world);
+    a_link_survives_a_stall_that_ends_other_connections(&world);
+}
+
+fn an_old_gate_for_envoy_prevents_the_join(world: &World, file: &str) {
+    let runtime = Runtime::new().unwrap();
+    let old_gate = runtime.block_on(async {
+        let socket = format!("unix:{}", world.node("eu").path("gate.sock").display());
+        let channel = Endpoint::from_shared(socket).unwrap().connect().await;
+        let request = FollowExperimentsRequest {
+            reads: WORLD_LEVEL - 1,
+        };
+        ExperimentFeedClient::new(channel.unwrap())
+            .follow(request)
+            .await
+            .unwrap()
+    });
+    let join = || world.apply("eu", file, &["--dry-run"]);
+    wait_until("the gate is named", || {
+        join().errors.contains("the gate on eu-1 cannot")
+    });
+    drop(old_gate);
+    wait_until("the fleet may join", || join().code == Some(0));
+}
+
+fn the_replaced_records_are_listed(world: &World, file: &str) {
+    let eu = world.node("eu");
+    let key = add_key(eu, "acme");
+    let id = weir(eu, "key list --json").json()["keys"][0]["id"].take();
+    let rows = String::from_iter((0..20).map(|number| format!("c{number},true\n")));
+    with_file(
+        eu,
+        "customer import -",
+        &format!("customer,suspended\n{rows}"),
+    )
+    .text();
+    let refused = world.apply("eu", file, &[]);
+    let listed_key = format!("1 API key ({} of \"acme\")", id.as_str().unwrap());
+    refused.expect(
+        1,
+        &[
+            &listed_key,
+            "20 overrides (\"c",
+            "(suspension) and 12 more)",
+        ],
+    );
+    assert!(!refused.printed().contains(&key));
+}
+
+fn resets_need_only_the_regions_with_counters(world: &World) {
+    let [us, eu] = ["us", "eu"]
+        .map(|region| world.gate(region, |_| {}))
+        .map(|mut gate| {
+            gate.wait_until_ready();
+            wait_until("the call is allowed", || take(&gate, "sms customer=acme"));
+            gate
+        });
+    let by_operator = || weir(world.node("us"), "limits reset all acme");
+    let by_application = || {
+        let body = r#"{"action": "sms", "customer": "acme"}"#;
+        let mut connection = http::Connection::open(us.http, DEADLINE).unwrap();
+        connection.post("/v1/reset", body).unwrap().status
+    };
+    wait_until("both resets succeed", || {
+        by_operator().code == Some(0) && by_application() == 200
+    });
+
+    // The counters would return with the gate.
+    drop(eu);
+    by_operator().fails_with("the region eu has not confirmed");
+    assert_eq!(by_application(), 503);
+}
+
+fn a_link_survives_a_stall_that_ends_other_connections(world: &World) {
+    let id = world.node("eu").id;
+    let files = TlsFiles {
+        ca: Some(world.path("ca.pem")),
+        certificate: world.path(&format!("{id}.pem")),
+        key: world.path(&format!("{id}.key")),
+    };
+    let security = Security::Tls(Credentials::load(files).unwrap());
+    // Each client responds to pings only within `block_on` of its runtime.
+    let open = |expected| {
+        let runtime = Builder::new_current_thread().enable_all().build().unwrap();
+        let socket = TcpStream::connect(world.node("us").grpc).unwrap();
+        socket.set_nonblocking(true).unwrap();
+        let client = runtime.block_on(async {
+            let stream = tokio::net::TcpStream::from_std(socket.try_clone().unwrap()).unwrap();
+            let endpoint = Endpoint::from_static("http://us");
+            let channel = connect_over(stream, &endpoint, &security, expected).await;
+            let mut client = AdminClient::new(channel.unwrap());
+            // This completes the handshake of HTTP/2, after which pings begin.
+            let _ = client.status(StatusRequest {}).await;
+            client
+        });
+        (runtime, socket, client)
+    };
+    let (runtime, _, mut link) = open(Expected::OtherRegion);
+    let (_runtime, mut socket, _client) = open(Expected::AnyNode);
+    wait_until("the later connection has ended", || {
+        io::copy(&mut socket, &mut io::sink()).is_ok()
+    });
+    runtime.block_on(link.status(StatusRequest {})).unwrap();
+}
