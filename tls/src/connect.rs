@@ -5,7 +5,7 @@ use std::{future::ready, io};
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use tokio::{
-    io::{AsyncRead, AsyncWrite},
+    io::{AsyncRead, AsyncReadExt as _, AsyncWrite},
     net::TcpStream,
 };
 use tokio_rustls::client::TlsStream;
@@ -75,6 +75,24 @@ pub async fn connect_over(
             endpoint.connect_with_connector(connector).await
         }
     }
+}
+
+/// Makes a handshake with a gRPC server, and waits for its first byte.
+///
+/// With TLS 1.3, the refusal of a client's certificate follows the handshake. A channel is writing by then, and often
+/// reports only a broken connection.
+///
+/// # Errors
+///
+/// If the stream ends, or either side refuses the other's certificate.
+pub async fn probe(stream: TcpStream, security: &Security, expected: Expected) -> io::Result<()> {
+    if let Security::Tls(credentials) = security {
+        handshake(stream, credentials, expected)
+            .await?
+            .read_u8()
+            .await?;
+    }
+    Ok(())
 }
 
 async fn secured(

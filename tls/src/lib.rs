@@ -34,7 +34,7 @@ pub use accept::{
     Bounds, Connection, HANDSHAKE_TIMEOUT, MAX_CONNECTIONS, MAX_CONNECTIONS_PER_CERTIFICATE,
     MAX_HANDSHAKES_PER_ADDRESS, Peer, accept,
 };
-pub use connect::{connect, connect_over};
+pub use connect::{connect, connect_over, probe};
 pub use credentials::{Credentials, TlsFiles};
 pub use dial::{dial, dial_addresses, first_of};
 pub use ends::{certificate_ends, earliest_certificate_end, write_certificate_ends};

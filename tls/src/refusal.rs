@@ -188,6 +188,7 @@ fn explain_alert(alert: AlertDescription) -> String {
         | AlertDescription::CertificateUnknown
         | AlertDescription::CertificateExpired
         | AlertDescription::CertificateRevoked
+        | AlertDescription::DecryptError
         | AlertDescription::AccessDenied => format!(
             "it refuses the certificate of this host ({alert:?}): check `certificate_file`, and the \
              authorities that the other side trusts"

@@ -1,6 +1,6 @@
 //! Regions files: founding, joining, changing and leaving a world.
 
-use std::fs;
+use std::{fs, os::unix::fs::PermissionsExt as _};
 
 use weir_testkit::{Node, Ran, World, Znodes, wait_until};
 
@@ -64,6 +64,8 @@ fn a_fleet_joins_only_by_its_own_operator() {
         .expect(0, &["us becomes the source of the world, with 40 %"]);
     wait_for_status(&world, "us", "not joined");
     wait_for_status(&world, "us", "belongs to eu of another world");
+    world.apply("us", &limits(8_000), &[]).text();
+    check_other_authority(&world, plain, &file.replace("\"ap\"", "\"test\""));
     assert_eq!(held(&world, "ap"), None);
 
     world
@@ -101,6 +103,32 @@ fn a_fleet_joins_only_by_its_own_operator() {
     world.weir("ap", &["restore", &backup]).text();
     wait_for_status(&world, "ap", "no portion until us, eu have reached it");
     assert_eq!(held(&world, "ap"), Some(0));
+}
+
+/// Lets a node with a certificate of another CA try to join, which no repetition can help.
+fn check_other_authority(world: &World, mut node: Node, file: &str) {
+    let id = node.id.to_string();
+    world.certify(&["ca", "--out", "other"]);
+    world.certify(&["node", "test", "--id", &id, "--ca-dir", "other"]);
+    let [ca, certificate, key] = ["both.pem", "test.pem", "test.key"].map(|name| world.path(name));
+    // It trusts the world's CA too, so the refusal follows the handshake.
+    let authorities = ["ca.pem", "other/ca.pem"].map(|name| fs::read(world.path(name)).unwrap());
+    fs::write(&ca, authorities.concat()).unwrap();
+    fs::set_permissions(&key, fs::Permissions::from_mode(0o644)).unwrap();
+    let tls = format!(
+        "[grpc.tls]\nca_file = {ca:?}\ncertificate_file = {certificate:?}\nkey_file = {key:?}\n"
+    );
+    let settings = fs::read_to_string(node.path("node.toml")).unwrap();
+    fs::write(node.path("node.toml"), settings + &tls).unwrap();
+    node.restart();
+    node.wait_until_ready();
+    let direct = file.replace(
+        &world.address("us").to_string(),
+        &world.node("us").grpc.to_string(),
+    );
+    let refused = Ran::with_input(node.weir(&["apply", "-"]), &direct);
+    refused.expect(1, &["it refuses the certificate of this host"]);
+    assert!(!refused.errors.contains("try again"), "{}", refused.errors);
 }
 
 #[test]

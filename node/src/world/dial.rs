@@ -1,6 +1,6 @@
 //! Connections to another region, and the check that they lead to the right one.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{error::Error as StdError, io, iter::successors, net::SocketAddr, time::Duration};
 
 use thiserror::Error;
 use tokio::{
@@ -22,7 +22,7 @@ use weir_proto::{
         v1::{self, link_client::LinkClient},
     },
 };
-use weir_tls::{Expected, connect_over, dial_addresses, explain, first_of};
+use weir_tls::{Expected, connect_over, dial_addresses, explain, first_of, probe};
 
 use super::World;
 
@@ -46,19 +46,39 @@ pub(crate) enum LinkError {
     /// No fleet has joined under its name.
     #[error("it has not joined; apply the regions file there")]
     NotJoined,
-    /// Something else than the region responds.
+    /// Something else than the region responds, or TLS fails. An operator has to act.
     #[error("{0}")]
     Refused(String),
 }
 
 impl LinkError {
-    /// Returns the error for a command that needs this region.
-    pub(crate) fn status(&self, region: &str) -> Status {
-        let code = match self {
+    /// Returns the error for a failed handshake.
+    fn of_handshake(address: SocketAddr, error: &(dyn StdError + 'static)) -> Self {
+        let reason = format!("{address}: {}", explain(error));
+        // The errors of TLS have this kind.
+        let is_tls = successors(Some(error), |&error| error.source())
+            .filter_map(|error| error.downcast_ref::<io::Error>())
+            .any(|error| error.kind() == io::ErrorKind::InvalidData);
+        match is_tls {
+            true => Self::Refused(reason),
+            false => Self::Down(reason),
+        }
+    }
+
+    /// Returns the code that tells a command if another attempt can help.
+    pub(crate) const fn code(&self) -> Code {
+        match self {
             Self::Down(_) => Code::Unavailable,
             Self::NotJoined | Self::Refused(_) => Code::FailedPrecondition,
-        };
-        Status::new(code, format!("the region {region} is unreachable: {self}"))
+        }
+    }
+
+    /// Returns the error for a command that needs this region.
+    pub(crate) fn status(&self, region: &str) -> Status {
+        Status::new(
+            self.code(),
+            format!("the region {region} is unreachable: {self}"),
+        )
     }
 }
 
@@ -85,9 +105,7 @@ impl World {
         let check = &check;
         let deadline = Instant::now() + DIAL_TIMEOUT;
         let of_address = |address| async move {
-            let contact = self
-                .exchange(name, self.connect(address).await?, address)
-                .await?;
+            let contact = self.connect(name, address).await?;
             check(&contact).map(|()| contact)
         };
         let of_node = |node: String| async move {
@@ -103,15 +121,27 @@ impl World {
         any_of(nodes.iter().cloned().map(of_node).collect()).await
     }
 
-    async fn connect(&self, address: SocketAddr) -> Result<Channel, LinkError> {
+    async fn connect(&self, name: &str, address: SocketAddr) -> Result<Contact, LinkError> {
         let stream = dial_addresses(vec![address])
             .await
             .map_err(|error| LinkError::Down(error.to_string()))?;
         let endpoint = Endpoint::from_static("http://region")
             .http2_keep_alive_interval(KEEP_ALIVE_PERIOD)
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT);
-        let connected = connect_over(stream, &endpoint, self.security(), Expected::AnyNode).await;
-        connected.map_err(|error| LinkError::Down(format!("{address}: {}", explain(&error))))
+        let connected =
+            connect_over(stream, &endpoint, self.security(), Expected::OtherRegion).await;
+        let contact = match connected {
+            Ok(channel) => self.exchange(name, channel, address).await,
+            Err(error) => Err(LinkError::of_handshake(address, &error)),
+        };
+        // The other node may have refused this one's certificate.
+        if let Err(LinkError::Down(_)) = contact
+            && let Ok(stream) = dial_addresses(vec![address]).await
+            && let Err(error) = probe(stream, self.security(), Expected::OtherRegion).await
+        {
+            return Err(LinkError::of_handshake(address, &error));
+        }
+        contact
     }
 
     /// Sends this region's news over a connection, and checks the response.

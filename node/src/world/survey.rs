@@ -41,8 +41,7 @@ impl World {
                 .map(|cause| format!(": {cause}"))
                 .unwrap_or_default();
             return Some(format!(
-                "it is lowering its portion to {} %{cause}",
-                held.percent()
+                "not all of its hosts enforce its new portion yet{cause}"
             ));
         }
         let Some(own) = state.own() else {
@@ -139,6 +138,8 @@ impl World {
                 view.set_link(match error {
                     LinkError::Down(_) => LinkState::Down,
                     LinkError::NotJoined => LinkState::NotJoined,
+                    // No command waits for it, whatever responds at its address.
+                    LinkError::Refused(_) if region.fleet.is_none() => LinkState::NotJoined,
                     LinkError::Refused(_) => LinkState::Refused,
                 });
                 view.reason = error.to_string();
