@@ -31,7 +31,7 @@ pub(crate) use self::{
     tail::Tail,
     usage::{Division, Month, Usage},
 };
-use crate::{address::Address, source::Source};
+use crate::{address::Address, client::Responder, hints, source::Source};
 
 /// The shortest interval of a live view. Hosts do not count more often.
 pub(crate) const MIN_INTERVAL: Duration = Duration::from_millis(100);
@@ -87,15 +87,14 @@ pub(crate) struct Cli {
     pub(crate) json: bool,
     #[command(subcommand)]
     pub(crate) command: Command,
+    #[arg(skip)]
+    pub(crate) responder: Responder,
 }
 
 impl Cli {
-    /// Returns the start of a suggested command that runs in the same region as this one.
-    pub(crate) fn program(&self) -> String {
-        match &self.region {
-            Some(name) => format!("weir --region {name}"),
-            None => "weir".to_owned(),
-        }
+    /// Returns a text whose suggested commands run in the same region as this one.
+    pub(crate) fn hint(&self, text: &str) -> String {
+        hints::in_region(self.region.as_deref(), text)
     }
 }
 

@@ -26,7 +26,7 @@ use weir_proto::{
 };
 use weir_tls::{Credentials, Expected, Security, TlsError, TlsFiles, explain};
 
-pub(crate) use self::channel::Channel;
+pub(crate) use self::channel::{Channel, Responder};
 use crate::{
     address::Address,
     cli::{Certificates, Cli},
@@ -139,22 +139,34 @@ pub(crate) async fn connect_to_requests(
 
 /// Connects to the same daemon, for any of its services. Calls run in the region of `--region`.
 pub(crate) async fn channel(cli: &Cli, timeout: Duration) -> Result<Channel, ClientError> {
-    channel_at(
-        &cli.address,
-        &cli.certificates,
-        timeout,
-        cli.region.as_deref(),
-    )
-    .await
+    channel_at(cli, &cli.address, timeout).await
 }
 
-/// Connects to the server at an address.
+/// Does the same for the server at another address.
 pub(crate) async fn channel_at(
+    cli: &Cli,
+    address: &Address,
+    timeout: Duration,
+) -> Result<Channel, ClientError> {
+    let connection = dial(address, &cli.certificates, timeout).await?;
+    Ok(Channel::new(connection, cli.responder.clone()).in_region(cli.region.as_deref()))
+}
+
+/// Connects to a further member of the fleet, which responds for itself.
+pub(crate) async fn connect_to_member(
     address: &Address,
     certificates: &Certificates,
     timeout: Duration,
-    region: Option<&str>,
-) -> Result<Channel, ClientError> {
+) -> Result<Client, ClientError> {
+    let connection = dial(address, certificates, timeout).await?;
+    Ok(admin_on(Channel::new(connection, Responder::default())))
+}
+
+async fn dial(
+    address: &Address,
+    certificates: &Certificates,
+    timeout: Duration,
+) -> Result<transport::Channel, ClientError> {
     let (url, security) = match address {
         Address::Socket(path) => (format!("unix:{}", path.display()), Security::Plain),
         Address::Http(url) => (url.clone(), Security::Plain),
@@ -174,7 +186,6 @@ pub(crate) async fn channel_at(
         .timeout(timeout);
     weir_tls::connect(&endpoint, &security, Expected::AnyNode)
         .await
-        .map(|connection| Channel::new(connection, region))
         .map_err(|error| not_connected(address, &error).or_only_gate(address))
 }
 
@@ -241,6 +252,15 @@ impl ClientError {
             Self::NoSocket(_) if gate_without_node(node).is_some() => Self::OnlyGate,
             other => other,
         }
+    }
+}
+
+/// Returns the reason why a part of a command's output is unknown, without the advice for changes.
+pub(crate) fn cause(error: &anyhow::Error) -> String {
+    match error.downcast_ref() {
+        Some(ClientError::Unavailable(reason)) => reason.clone(),
+        Some(ClientError::TimedOut) => "the daemon did not answer in time".to_owned(),
+        _ => format!("{error:#}"),
     }
 }
 

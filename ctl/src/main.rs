@@ -11,10 +11,10 @@ mod client;
 mod closed_pipe;
 mod command;
 mod daemons;
+mod hints;
 mod log_time;
 mod number;
 mod records_file;
-mod regions;
 mod replay;
 mod sheet;
 mod source;
@@ -36,7 +36,7 @@ fn run() -> ExitCode {
     match command::run(&cli) {
         Ok(code) => code,
         Err(error) => {
-            for line in format!("weir: {error:#}").lines() {
+            for line in cli.hint(&format!("weir: {error:#}")).lines() {
                 eprintln!("{}", table::printable(line));
             }
             ExitCode::from(FAILED)

@@ -1,11 +1,15 @@
 //! A connection whose calls can run in another region.
 
 use std::{
-    sync::atomic::{AtomicBool, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     task::{Context, Poll},
 };
 
 use tonic::{
+    Code, Status,
     body::Body,
     codegen::{
         BoxFuture, Service, StdError,
@@ -15,32 +19,48 @@ use tonic::{
 };
 use weir_proto::regions::{REGION_KEY, REGIONAL_PATH};
 
-/// True once a response has named its region. A command has several connections, all to one address.
-static HAS_MET_REGION: AtomicBool = AtomicBool::new(false);
+const WITHOUT_REGIONS: &str = "--region needs a node of Weir 0.6.0 or later, but this is an older one, or a gate without a fleet";
+
+/// The server of one command, as the responses on all its connections have shown it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Responder {
+    is_in_world: Arc<AtomicBool>,
+}
+
+impl Responder {
+    /// Returns true if a node of a world has responded.
+    pub(crate) fn is_in_world(&self) -> bool {
+        self.is_in_world.load(Ordering::Relaxed)
+    }
+}
 
 /// A connection to a node or a gate, with the region for its calls.
 #[derive(Clone, Debug)]
 pub(crate) struct Channel {
     connection: transport::Channel,
     region: Option<String>,
+    responder: Responder,
 }
 
 impl Channel {
-    pub(super) fn new(connection: transport::Channel, region: Option<&str>) -> Self {
+    pub(super) const fn new(connection: transport::Channel, responder: Responder) -> Self {
         Self {
             connection,
-            region: region.map(str::to_owned),
+            region: None,
+            responder,
         }
     }
 
-    /// Returns the same connection for calls that run in this region. A server without regions does not know them.
-    pub(crate) fn in_region(&self, name: &str) -> Self {
-        Self::new(self.connection.clone(), Some(name))
+    /// Returns the same connection for calls that run in this region, or else where the node sends them.
+    pub(crate) fn in_region(&self, name: Option<&str>) -> Self {
+        Self {
+            region: name.map(str::to_owned),
+            ..self.clone()
+        }
     }
 
-    /// Returns true if a node of a world has responded to this command.
-    pub(crate) fn has_met_region() -> bool {
-        HAS_MET_REGION.load(Ordering::Relaxed)
+    pub(crate) const fn names_region(&self) -> bool {
+        self.region.is_some()
     }
 
     fn addressed(&self, mut request: Request<Body>) -> Result<Request<Body>, StdError> {
@@ -69,12 +89,18 @@ impl Service<Request<Body>> for Channel {
         let response = self
             .addressed(request)
             .map(|request| self.connection.call(request));
+        let responder = self.responder.clone();
+        let names_region = self.names_region();
         Box::pin(async move {
             let response = response?.await?;
-            HAS_MET_REGION.fetch_or(
-                response.headers().contains_key(REGION_KEY),
-                Ordering::Relaxed,
-            );
+            if response.headers().contains_key(REGION_KEY) {
+                responder.is_in_world.store(true, Ordering::Relaxed);
+            } else if names_region
+                && Status::from_header_map(response.headers())
+                    .is_some_and(|status| status.code() == Code::Unimplemented)
+            {
+                return Err(Status::failed_precondition(WITHOUT_REGIONS).into());
+            }
             Ok(response)
         })
     }

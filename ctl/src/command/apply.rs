@@ -24,7 +24,7 @@ use super::{
     changed::{Changed, subject_of},
     check::{read_list, verdict},
     questions::reply_at,
-    with_client, world,
+    warn, with_client, world,
 };
 use crate::{
     FAILED,
@@ -144,7 +144,7 @@ fn hand_over_packets(
         }
         Err(status) => return Err(ClientError::from(status).into()),
     };
-    print_warnings(&reply.warnings);
+    print_warnings(cli, &reply.warnings);
     let applied = Applied {
         confirm_within_ms: within,
         ..Applied::of(reply, dry_run)
@@ -194,7 +194,7 @@ fn hand_over_requests(
         .filter_map(|change| change.loss.as_ref());
     let shown: BTreeSet<&String> = losses.map(|loss| &loss.message).chain(&problems).collect();
     for warning in reply.warnings.iter().filter(|one| !shown.contains(one)) {
-        eprintln!("weir: warning: {warning}");
+        warn(cli, warning);
     }
     let applied = Applied {
         confirm_within_ms,
@@ -209,9 +209,9 @@ pub(super) fn has_position(warning: &str) -> bool {
 }
 
 /// Prints the warnings of a daemon, except for those about the file.
-pub(super) fn print_warnings(warnings: &[String]) {
+pub(super) fn print_warnings(cli: &Cli, warnings: &[String]) {
     for warning in warnings.iter().filter(|warning| !has_position(warning)) {
-        eprintln!("weir: warning: {warning}");
+        warn(cli, warning);
     }
 }
 
@@ -220,7 +220,7 @@ pub(super) fn print(cli: &Cli, document: Document, applied: &Applied) -> anyhow:
     if !cli.json {
         print!(
             "{}",
-            summary(&cli.program(), document, applied, output_has_colour())
+            cli.hint(&summary(document, applied, output_has_colour()))
         );
         if let Some(region) = cli.region.as_ref().filter(|_| !applied.dry_run) {
             println!("only {region} has this change");
@@ -242,7 +242,7 @@ fn refused(file: &Source, draft: &Draft, problems: &str) -> ExitCode {
     ExitCode::from(FAILED)
 }
 
-fn summary(program: &str, document: Document, applied: &Applied, has_colour: bool) -> String {
+fn summary(document: Document, applied: &Applied, has_colour: bool) -> String {
     let mut text = String::new();
     for change in &applied.changes {
         text += &described(document, change, |text, tone| {
@@ -252,8 +252,8 @@ fn summary(program: &str, document: Document, applied: &Applied, has_colour: boo
     let is_fleet = |change: &&Change| matches!(&change.entry, Entry::Limit(name) if name == FLEET);
     let settings = applied.changes.iter().filter(is_fleet).count();
     let (one, several, confirm) = match document {
-        Document::Packets => ("limit", "limits", "confirm"),
-        Document::Requests => ("entry", "entries", "confirm --document requests"),
+        Document::Packets => ("limit", "limits", "weir confirm"),
+        Document::Requests => ("entry", "entries", "weir confirm --document requests"),
     };
     let changes = match (applied.changes.len() - settings, settings) {
         (0, 0) => format!("no {one} changes"),
@@ -267,7 +267,7 @@ fn summary(program: &str, document: Document, applied: &Applied, has_colour: boo
         (true, _, _) => format!("{changes}; dry run: revision {version} stays in force\n"),
         (false, _, None) => format!("{changes}; revision {version} is in force\n"),
         (false, _, Some(within)) => format!(
-            "{changes}; revision {version} is in force for {}: `{program} {confirm}` keeps it\n",
+            "{changes}; revision {version} is in force for {}: `{confirm}` keeps it\n",
             span(within)
         ),
     };
@@ -375,7 +375,7 @@ mod tests {
 
     #[test]
     fn differences_have_the_same_text_with_and_without_colours() {
-        let coloured = summary("weir", Document::Packets, &applied(), true);
+        let coloured = summary(Document::Packets, &applied(), true);
         for part in [
             "\x1b[32m+ new\x1b[0m\n",
             "\x1b[1;31m- old\x1b[0m\n",
@@ -388,6 +388,6 @@ mod tests {
         for code in ["\x1b[32m", "\x1b[1;31m", "\x1b[33m", "\x1b[0m"] {
             plain = plain.replace(code, "");
         }
-        assert_eq!(plain, summary("weir", Document::Packets, &applied(), false));
+        assert_eq!(plain, summary(Document::Packets, &applied(), false));
     }
 }

@@ -5,12 +5,11 @@ use std::{process::ExitCode, time::Duration};
 use serde::Serialize;
 use weir_proto::regions::v1::Subject;
 
-use super::{print_json, with_runtime};
+use super::{print_json, with_runtime, world::Spread};
 use crate::{
     FAILED,
     cli::{Cli, Document},
-    client::{self, Channel},
-    regions::Spread,
+    client,
     table::{output_has_colour, printable},
 };
 
@@ -84,18 +83,14 @@ impl<'c> Changed<'c> {
         // With `--region`, only a document stays in one region. API keys and overrides change at the source.
         let is_regional = self.cli.region.is_some()
             && matches!(self.subject, Some(Subject::Limits | Subject::Requests));
-        let is_worldwide = !is_regional && Channel::has_met_region();
+        let is_worldwide = !is_regional && self.cli.responder.is_in_world();
         let Some(subject) = self.subject.filter(|_| is_worldwide) else {
             return Spread::default();
         };
         let waited = with_runtime(async {
-            let channel = client::channel_at(
-                &self.cli.address,
-                &self.cli.certificates,
-                self.time_limit,
-                None,
-            )
-            .await?;
+            let channel = client::channel(self.cli, self.time_limit)
+                .await?
+                .in_region(None);
             Ok(Spread::wait(&channel, subject, self.time_limit).await?)
         });
         waited.unwrap_or_else(|error| Spread::unknown(&error))

@@ -55,11 +55,10 @@ fn other_trial(cli: &Cli, document: Document) -> Option<String> {
         Document::Requests => (Document::Packets, "packets"),
     };
     let latest = history::latest(cli, other)?;
-    Some(format!(
-        "revision {} of {} will be rolled back in {} unless `{} confirm --document {option}` keeps it",
+    Some(cli.hint(&format!(
+"revision {} of {} will be rolled back in {} unless `weir confirm --document {option}` keeps it",
         latest.version,
         other.title(),
-        span(latest.confirm_within_ms?),
-        cli.program()
-    ))
+        span(latest.confirm_within_ms?)
+)))
 }

@@ -36,9 +36,9 @@ pub(super) fn run(cli: &Cli, source: IpAddr) -> anyhow::Result<ExitCode> {
     if cli.json {
         print_json(&world.with(&explained))?;
     } else {
-        print!("{}", page(&explained, output_has_colour()));
+        print!("{}", cli.hint(&page(&explained, output_has_colour())));
         world.print();
-        print!("{}", others(&explained, &elsewhere, cli));
+        print!("{}", cli.hint(&others(&explained, &elsewhere, cli)));
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -14,11 +14,11 @@ use weir_traffic::{
 
 use super::{
     questions::{connect, object_on},
-    with_runtime,
+    with_runtime, world,
 };
 use crate::{
     cli::Cli,
-    client::{Channel, ClientError, gate_without_node},
+    client::{Channel, ClientError, cause, gate_without_node},
     number::short,
     table::{Align, Cell, Table, Tone, output_has_colour, printable},
     view::RouteRow,
@@ -123,12 +123,7 @@ impl Gates {
             }
             Err(error) => Self {
                 figures: Figures::default(),
-                error: Some(match error.downcast_ref() {
-                    // The advice of these errors is about changes.
-                    Some(ClientError::Unavailable(reason)) => reason.clone(),
-                    Some(ClientError::TimedOut) => "the daemon did not answer in time".to_owned(),
-                    _ => format!("{error:#}"),
-                }),
+                error: Some(cause(&error)),
             },
         }
     }
@@ -270,7 +265,7 @@ impl Gates {
             table.row(texts.map(Cell::from).into_iter().chain([undecided]));
         }
         if self.has_limits() {
-            print!("\n{table}");
+            print!("\n{table}{}", world::note_on_request_limits(&self.figures));
         }
         self.print_actions();
         if self.figures.gates_left_out > 0 {

@@ -19,18 +19,18 @@ pub(super) fn run(cli: &Cli, choice: &DocumentChoice) -> anyhow::Result<ExitCode
     if cli.json {
         print_json(&history)?;
     } else if history.versions.is_empty() {
-        println!("{}", without_versions(cli, document));
+        println!("{}", cli.hint(without_versions(cli, document)));
     } else {
         print!("{}", table(&history.versions, output_has_colour()));
         if choice.document.is_none()
             && let Some(other) = latest(cli, Document::Requests)
         {
-            println!(
-                "\nThese are the packet limits. The requests file got revision {} {}; `{} history --document requests` lists it.",
+            let note = format!(
+                "These are the packet limits. The requests file got revision {} {}; `weir history --document requests` lists it.",
                 other.version,
-                ago(other.stored_at_ms),
-                cli.program()
+                ago(other.stored_at_ms)
             );
+            println!("\n{}", cli.hint(&note));
         }
     }
     Ok(ExitCode::SUCCESS)

@@ -8,7 +8,7 @@ use tonic::Code;
 use weir_model::requests::ImportReport;
 use weir_proto::{admin::v1, regions::v1::Subject};
 
-use super::{changed::Changed, with_runtime};
+use super::{changed::Changed, warn, with_runtime};
 use crate::{
     cli::{Cli, Import},
     client::{self, ClientError},
@@ -48,7 +48,7 @@ pub(super) fn run<T>(
     }
     check(arguments, &reply)?;
     for warning in &reply.warnings {
-        eprintln!("weir: warning: {}", printable(warning));
+        warn(cli, warning);
     }
     if !cli.json {
         print_summary(arguments, noun, &reply)?;

@@ -5,7 +5,12 @@ use std::process::ExitCode;
 use weir_model::prefix::Prefix;
 use weir_proto::{admin::v1, gate::v1::FiguresQuestion};
 
-use super::{ask, gates::Gates, heavy_keys, print_json, world::WorldLimits};
+use super::{
+    ask,
+    gates::Gates,
+    heavy_keys, print_json,
+    world::{WorldLimits, note_on_packet_limits},
+};
 use crate::{
     cli::{self, Cli},
     number::{about, allowed, for_each, short},
@@ -18,6 +23,7 @@ pub(super) fn run(cli: &Cli, arguments: &cli::Limits) -> anyhow::Result<ExitCode
     let top = arguments.top.unwrap_or(0);
     let (reply, gates) = limits_and_gates(cli, top)?;
     let world = WorldLimits::ask(cli, &reply, gates.figures())?;
+    let note = note_on_packet_limits(reply.limits.iter().map(|limit| (&limit.name, limit.world)));
     let limits = Limits::of(reply, top > 0);
     if cli.json {
         print_json(&world.with(&gates.beside(&limits)))?;
@@ -44,7 +50,7 @@ pub(super) fn run(cli: &Cli, arguments: &cli::Limits) -> anyhow::Result<ExitCode
                 node.name
             );
         }
-        print!("{}", table(&limits, output_has_colour()));
+        print!("{}{note}", table(&limits, output_has_colour()));
         for limit in &limits.limits {
             // Matches on another host show that the limit works.
             if let Some(reason) = limit

@@ -50,6 +50,7 @@ use weir_proto::admin::v1::{DocumentRequest, requests_client::RequestsClient};
 use crate::{
     cli::{Cli, Command, LimitsCommand},
     client::{self, Channel, Client, ClientError},
+    table::printable,
 };
 
 /// Exit code for wrong usage, the same as clap's.
@@ -129,7 +130,8 @@ fn reading(result: anyhow::Result<ExitCode>) -> anyhow::Result<ExitCode> {
 fn reporting(cli: &Cli, result: anyhow::Result<ExitCode>) -> anyhow::Result<ExitCode> {
     let result = result.map_err(|error| standalone::with_remedy(cli, error));
     if let (Err(error), true) = (&result, cli.json) {
-        print_json(&serde_json::json!({ "ok": false, "error": format!("{error:#}") }))?;
+        let error = cli.hint(&format!("{error:#}"));
+        print_json(&serde_json::json!({ "ok": false, "error": error }))?;
     }
     result
 }
@@ -185,6 +187,11 @@ fn with_runtime<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Res
         .build()
         .context("cannot start the asynchronous runtime")?;
     runtime.block_on(work)
+}
+
+/// Prints a warning, which may come from a daemon.
+fn warn(cli: &Cli, warning: &str) {
+    eprintln!("weir: warning: {}", printable(&cli.hint(warning)));
 }
 
 /// Prints an object on one line.

@@ -32,7 +32,8 @@ pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         gates.print_error();
         if !nodes.nodes.iter().any(|node| node.is_leader) {
             eprintln!(
-                "note: no member leads, so this list may be incomplete; `weir status` says why"
+                "note: no member leads, so this list may be incomplete; {} says why",
+                cli.hint("`weir status`")
             );
         }
     }

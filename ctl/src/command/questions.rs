@@ -169,7 +169,7 @@ pub(super) fn print(cli: &Cli, reply: &GateReply) -> ExitCode {
     if cli.json {
         println!("{}", printable_json(&reply.json));
     } else {
-        println!("{}", reply.text);
+        println!("{}", cli.hint(&reply.text));
     }
     ExitCode::SUCCESS
 }
@@ -182,30 +182,14 @@ pub(super) fn reply_to(cli: &Cli, kind: Kind) -> anyhow::Result<GateReply> {
 /// Returns the reply of the gate at an address, or of that node's gate.
 pub(super) fn reply_at(cli: &Cli, address: &Address, kind: Kind) -> anyhow::Result<GateReply> {
     with_runtime(async {
-        reply_on(
-            client::channel_at(
-                address,
-                &cli.certificates,
-                cli.timeout,
-                cli.region.as_deref(),
-            )
-            .await?,
-            kind,
-        )
-        .await
+        reply_on(client::channel_at(cli, address, cli.timeout).await?, kind).await
     })
 }
 
 /// Connects to the node, or else to a gate without a node.
 pub(super) async fn connect(cli: &Cli) -> Result<Channel, ClientError> {
     let address = gate_without_node(&cli.address).unwrap_or_else(|| cli.address.clone());
-    client::channel_at(
-        &address,
-        &cli.certificates,
-        cli.timeout,
-        cli.region.as_deref(),
-    )
-    .await
+    client::channel_at(cli, &address, cli.timeout).await
 }
 
 /// Returns the object in a reply that has only JSON.

@@ -171,8 +171,8 @@ async fn demand(address: String, certificates: Certificates) -> Option<v1::Deman
     } else {
         Address::Http(format!("http://{address}"))
     };
-    let channel = client::channel_at(&address, &certificates, MEMBER_TIMEOUT, None).await;
-    let mut client = client::admin_on(channel.ok()?);
+    let client = client::connect_to_member(&address, &certificates, MEMBER_TIMEOUT).await;
+    let mut client = client.ok()?;
     let reply = client.demand(v1::DemandRequest {}).await.ok()?;
     Some(reply.into_inner())
 }

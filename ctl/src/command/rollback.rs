@@ -7,7 +7,7 @@ use std::{
 
 use weir_proto::admin::v1;
 
-use super::{apply, ask, ask_requests, history};
+use super::{apply, ask, ask_requests, history, warn};
 use crate::{
     author::author,
     cli::{Cli, Document, Rollback},
@@ -34,10 +34,10 @@ pub(super) fn run(cli: &Cli, arguments: &Rollback) -> anyhow::Result<ExitCode> {
     } else {
         "concerns"
     };
-    eprintln!(
-        "weir: warning: this command {effect} the packet limits, but the last change was {later_change}; `{} rollback --document requests` undoes that one",
-        cli.program()
+    let warning = format!(
+        "this command {effect} the packet limits, but the last change was {later_change}; `weir rollback --document requests` undoes that one"
     );
+    warn(cli, &warning);
     result
 }
 
@@ -51,7 +51,7 @@ fn roll_back(cli: &Cli, document: Document, version: Option<u64>) -> anyhow::Res
         Document::Requests => ask_requests(cli, async |mut client| client.rollback(request).await),
     }?;
     if !cli.json {
-        apply::print_warnings(&reply.warnings);
+        apply::print_warnings(cli, &reply.warnings);
         println!("rolled back {}", document.title());
     }
     apply::print(cli, document, &Applied::of(reply, false))

@@ -17,11 +17,6 @@ pub(super) fn with_remedy(cli: &Cli, error: anyhow::Error) -> anyhow::Error {
     ) {
         return error;
     }
-    if cli.region.is_some() {
-        return anyhow!(
-            "--region needs a node of Weir 0.6.0 or later, but this is an older one, or a gate without a fleet"
-        );
-    }
     let gates = Gates::ask(cli, FiguresQuestion::default());
     let Some(gate) = gates
         .figures()

@@ -5,11 +5,17 @@ use std::{cell::LazyCell, process::ExitCode};
 use weir_proto::{admin::v1, gate::v1::FiguresQuestion};
 use weir_traffic::figures::Figures;
 
-use super::{ask, ask_requests_version, gates::Gates, print_json, world::Regions};
+use super::{
+    ask, ask_requests_version,
+    gates::Gates,
+    print_json,
+    world::{self, Regions},
+};
 use crate::{
     FAILED,
     cli::Cli,
     client::{Channel, ClientError, admin_on},
+    hints,
     number::{allowed, short, span},
     table::{Align, Cell, Table, Tone, output_has_colour, printable},
     view::{HotSource, LimitStatus, ListProblems, Member, Status, problems, rejected, usage},
@@ -31,7 +37,12 @@ pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
     };
     let reported = reported_version(&reply);
     let served_version = LazyCell::new(|| reported.or_else(|| ask_requests_version(cli)));
+    let portions = reply.limits.iter().map(|limit| (&limit.name, limit.world));
+    let note = world::note_on_packet_limits(portions);
     let mut status = with_problems_of_gates(reply, &gates, || *served_version);
+    for line in status.problems.iter_mut().chain(&mut status.warnings) {
+        *line = cli.hint(line);
+    }
     let regions = Regions::beside(cli, &mut status);
     if cli.json {
         print_json(&regions.with(&gates.beside(&status)))?;
@@ -40,7 +51,9 @@ pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
             0 => served_version.filter(|version| *version > 0),
             _ => status.requests_version,
         };
-        print!("{}", summary(&status, requests, output_has_colour()));
+        let page = summary(&status, requests, output_has_colour());
+        let region = cli.region.as_deref().or(regions.here_with_own_limits());
+        print!("{}{note}", hints::in_region(region, &page));
         gates.print_gates();
         gates.print_limits();
         gates.print_error();

@@ -43,7 +43,8 @@ pub(super) fn run(cli: &Cli, arguments: &cli::Top) -> anyhow::Result<ExitCode> {
             true => Duration::ZERO,
             false => arguments.interval,
         };
-        let screen = Screen::new(theme, pause, arguments.limit.clone());
+        let mut screen = Screen::new(theme, pause, arguments.limit.clone());
+        screen.region.clone_from(&cli.region);
         let mut terminal = ratatui::try_init().context("this is not a terminal; try --json")?;
         let shown = show(&mut terminal, client, screen, arguments.ticks).await;
         ratatui::restore();

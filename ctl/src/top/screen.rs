@@ -32,6 +32,8 @@ pub(crate) struct Screen {
     pub(super) interval: Duration,
     /// The reason why the latest request failed.
     pub(super) trouble: Option<String>,
+    /// The region that `--region` names.
+    pub(crate) region: Option<String>,
 }
 
 /// A page, with selection, filter and order of its table.
@@ -141,6 +143,7 @@ impl Screen {
             is_paused: false,
             interval,
             trouble: None,
+            region: None,
         }
     }
 

@@ -69,10 +69,13 @@ fn an_old_daemon_performs_no_command_for_a_region() {
         "history",
         "top --json --ticks 1",
         "bans",
+        "ban 192.0.2.1 --for 1h",
+        "unban 192.0.2.1",
         "key list",
         "explain 192.0.2.1",
     ] {
-        run(daemon.weir(&["--region", "eu"]), words, LIMITS).fails_with("older");
+        run(daemon.weir(&["--region", "eu"]), words, LIMITS)
+            .fails_with("--region needs a node of Weir 0.6.0");
     }
     assert_eq!(daemon.applied(), None);
     for (words, expected) in [
@@ -109,15 +112,17 @@ fn commands_run_in_the_source_or_in_the_named_region() {
 
 fn check_joining(world: &World) {
     assert!(
-        weir(world, "eu", "status --region eu --json")
-            .json()
+        object(&weir(world, "eu", "status --region eu --json"))
             .get("regions")
             .is_none()
     );
     weir(world, "eu", "status --region us").fails_with("belongs to no world");
     let file = world.file("us", &World::PORTIONS);
     with_file(world, "us", "diff -", &file).expect(0, &["dry run"]);
-    with_file(world, "us", "apply -", &file).expect(0, &["ok, source", "has not joined"]);
+    with_file(world, "us", "apply -", &file).expect(0, &["has not joined"]);
+    wait_until("the source has no problem", || {
+        weir(world, "us", "status").output.contains("ok, source")
+    });
     weir(world, "us", "status").fails_with("region eu: it has not joined");
     with_file(world, "eu", "apply -", &file).text();
     assert_eq!(
@@ -125,15 +130,18 @@ fn check_joining(world: &World) {
         true
     );
     world.wait_until_settled();
+    let mut status = Value::Null;
     wait_until("the world has no problem", || {
-        world.weir("eu", &["status"]).code == Some(0)
+        let ran = weir(world, "eu", "status --json");
+        status = serde_json::from_str(&ran.output).unwrap_or_default();
+        ran.code == Some(0)
     });
-    let regions = &weir(world, "eu", "status --json").json()["regions"];
+    let regions = &status["regions"];
     assert_eq!(column(regions, "portion"), json!([40, 35, 25]));
     assert_eq!(column(regions, "link"), json!(["up", "here", "up"]));
     assert_eq!(column(regions, "state"), json!(["ok, source", "ok", "ok"]));
     assert_eq!(
-        weir(world, "eu", "status --region ap --json").json()["node"]["name"],
+        object(&weir(world, "eu", "status --region ap --json"))["node"]["name"],
         "ap-1"
     );
     weir(world, "eu", "status --region mars").fails_with("expected one of us, eu, ap");
@@ -147,6 +155,14 @@ fn check_revisions(world: &World) {
     at_eu("diff - --region us", "31k").expect(0, &["revision 1 stays"]);
     at_eu("apply - --region eu --confirm-within 1h", "32k")
         .expect(0, &["`weir --region eu confirm`"]);
+    let hint = "`weir --region eu confirm`";
+    with_file(world, "ap", "apply - --region eu", LIMITS)
+        .expect(1, &[hint, "`weir --region eu rollback`"]);
+    for (region, words) in [("ap", "status --region eu"), ("eu", "status")] {
+        wait_until("the trial is shown", || {
+            weir(world, region, words).output.contains(hint)
+        });
+    }
     weir(world, "ap", "confirm 2 --region eu").text();
     wait_until("the other document is reported", || {
         world.weir("us", &["status"]).output.contains("own file")
@@ -280,6 +296,15 @@ fn worldwide_limits_are_summed_and_reset_in_all_regions() {
         wait_until("the call is allowed", || {
             take(gate, &format!("sms customer=acme cost={cost}"))
         });
+    }
+    for words in ["status", "limits --region eu"] {
+        let page = at_eu(words).output;
+        for note in [
+            "35 %, which the table shows",
+            "worldwide: all; this region has 35 %",
+        ] {
+            assert!(page.contains(note), "{page}");
+        }
     }
     let limits = &at_eu("limits --json").json()["world"];
     assert_eq!(limits["limits"][0]["rate"], 30_000.0);

@@ -170,6 +170,7 @@ pub(super) fn limit_status(limit: &Limit, sums: &Sums, is_over_budget: bool) -> 
         nodes_on_kept_share: sums.on_kept_share,
         keepers: sums.keepers.clone(),
         largest_excess: sums.kept,
+        world: world_budget(limit),
         ..v1::LimitStatus::default()
     }
 }

@@ -14,7 +14,7 @@ use crate::{
     author::author,
     cli::{Cli, Document, Restore},
     client::{self, ClientError},
-    command::{WRONG_USAGE, apply::described, print_json, with_runtime},
+    command::{WRONG_USAGE, apply::described, print_json, warn, with_runtime},
     number::ago,
     source::SourceError,
     table::{Cell, Tone, output_has_colour, printable},
@@ -96,7 +96,7 @@ pub(in crate::command) fn restore(cli: &Cli, arguments: &Restore) -> anyhow::Res
         warnings: reply.warnings,
     };
     for warning in &restored.warnings {
-        eprintln!("weir: warning: {}", printable(warning));
+        warn(cli, warning);
     }
     if cli.json {
         print_json(&restored)?;

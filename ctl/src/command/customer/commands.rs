@@ -20,9 +20,8 @@ use super::{import, store::Store, text};
 use crate::{
     author::author,
     cli::{Cli, CustomerCommand, Customers, SetOverrides, UnsetOverrides},
-    command::{changed::Changed, questions, world},
+    command::{changed::Changed, questions, warn, world},
     records_file::RecordsFile,
-    table::printable,
 };
 
 /// The output of `--json`: the overrides that were set, removed or listed.
@@ -112,7 +111,7 @@ fn print(
         warnings: reply.warnings,
     };
     for warning in &listing.warnings {
-        eprintln!("weir: warning: {}", printable(warning));
+        warn(cli, warning);
     }
     if !cli.json {
         print!("{}", text(&listing.overrides));

@@ -34,7 +34,8 @@ pub(crate) fn run(cli: &Cli, arguments: &Experiments) -> anyhow::Result<ExitCode
         return show(cli, arguments);
     };
     if let Some(name) = &arguments.name {
-        eprintln!("weir: the command comes before the name, as in `weir experiment stop {name}`");
+        let example = cli.hint(&format!("`weir experiment stop {name}`"));
+        eprintln!("weir: the command comes before the name, as in {example}");
         return Ok(ExitCode::from(WRONG_USAGE));
     }
     match command {
@@ -182,10 +183,10 @@ fn check(file: &Source, text: &str, is_rollout: bool) -> anyhow::Result<(bool, V
 }
 
 fn print_change(cli: &Cli, shown: &Shown, advice: &str) -> anyhow::Result<ExitCode> {
-    print_warnings(&shown.warnings);
+    print_warnings(cli, &shown.warnings);
     match cli.json {
         true => print_json(shown)?,
-        false => print!("{}{}{advice}", shown.heading(), shown.arms()),
+        false => print!("{}{}{}", shown.heading(), shown.arms(), cli.hint(advice)),
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -199,7 +200,7 @@ fn print_adoption(cli: &Cli, shown: &Shown) -> anyhow::Result<ExitCode> {
         ),
         Some(edit) if edit.is_empty() || cli.json => print_change(cli, shown, ""),
         Some(edit) => {
-            print_warnings(&shown.warnings);
+            print_warnings(cli, &shown.warnings);
             println!(
                 "This gate follows its own requests file. Change these entries there, and the arm is adopted when you save it:"
             );
@@ -221,9 +222,9 @@ fn show(cli: &Cli, Experiments { name, details, .. }: &Experiments) -> anyhow::R
     let one = all.first().filter(|_| name.is_some());
     match (one, cli.json) {
         (Some(one), true) => print_json(one)?,
-        (Some(one), false) => print!("{}", one.text(*details)),
+        (Some(one), false) => print!("{}", cli.hint(&one.text(*details))),
         (None, true) => print_json(&json!({ "experiments": all }))?,
-        (None, false) => print!("{}", table(&all)),
+        (None, false) => print!("{}", cli.hint(&table(&all))),
     }
     Ok(match one.and_then(|one| one.summary.ended_by.as_deref()) {
         Some("guard") => ExitCode::from(FAILED),

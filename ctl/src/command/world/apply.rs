@@ -15,14 +15,13 @@ use weir_proto::regions::{
     },
 };
 
-use super::{REGION_TIMEOUT, Regions};
+use super::{REGION_TIMEOUT, Regions, asking::survey};
 use crate::{
     FAILED,
     cli::Cli,
     client::{self, Channel, ClientError},
-    command::{check::verdict, print_json, reporting, with_runtime},
+    command::{check::verdict, print_json, reporting, warn, with_runtime},
     number::counted,
-    regions::survey,
     source::Source,
     table::printable,
 };
@@ -65,7 +64,7 @@ async fn hand_over(cli: &Cli, request: ApplyRegionsRequest) -> anyhow::Result<Ex
         print_changes(&reply, is_dry_run);
     }
     for warning in &reply.warnings {
-        eprintln!("weir: warning: {}", printable(warning));
+        warn(cli, warning);
     }
     let views = match is_dry_run || reply.serial == 0 {
         true => Vec::new(),
@@ -92,7 +91,7 @@ async fn hand_over(cli: &Cli, request: ApplyRegionsRequest) -> anyhow::Result<Ex
     }
     for view in &lacking {
         let remedy = match view.link() {
-            LinkState::Refused => "its link is refused, so check its `nodes`",
+            LinkState::Refused => &printable(&view.reason),
             _ => "it catches up by itself once it is reachable",
         };
         eprintln!(
@@ -143,12 +142,7 @@ async fn wait_for_record(channel: &Channel, serial: u64) -> Result<Vec<RegionVie
 }
 
 fn lacks_record(view: &RegionView, serial: u64) -> bool {
-    match view.link() {
-        LinkState::NotJoined => false,
-        // No fleet of this world was ever found at its address.
-        LinkState::Refused if view.serial == 0 => false,
-        _ => view.serial < serial,
-    }
+    view.link() != LinkState::NotJoined && view.serial < serial
 }
 
 fn is_settling(view: &RegionView, all: &[RegionView]) -> bool {

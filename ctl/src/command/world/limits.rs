@@ -1,6 +1,7 @@
 //! The traffic of worldwide limits in all regions, for `weir limits` and `weir explain ADDRESS`.
 
 use serde::Serialize;
+use weir_model::names::join_names;
 use weir_proto::{
     admin::v1,
     gate::v1::{FiguresQuestion, gate_question::Kind},
@@ -16,7 +17,7 @@ use crate::{
     client::{self, Channel, ClientError, admin_on},
     command::{questions::object_on, with_runtime},
     number::short,
-    table::Align,
+    table::{Align, printable},
     view::{Explained, UNKNOWN},
 };
 
@@ -91,6 +92,32 @@ impl WorldLimits {
             print!("{limits}{request_limits}{}", missing_lines(missing));
         }
     }
+}
+
+/// Returns the line below a region's table of packet limits, if some are worldwide.
+pub(in crate::command) fn note_on_packet_limits<'a>(
+    limits: impl Iterator<Item = (&'a String, Option<v1::WorldBudget>)>,
+) -> String {
+    let portions = limits.filter_map(|(name, world)| Some((name, world?.percent)));
+    note(portions, "which the table shows")
+}
+
+/// Returns the same for request limits.
+pub(in crate::command) fn note_on_request_limits(gates: &Figures) -> String {
+    let limits = gates.limits.iter();
+    let portions = limits.filter_map(|(name, limit)| Some((name, limit.portion?)));
+    note(portions, "and ALLOWS shows the whole")
+}
+
+fn note<'a>(portions: impl Iterator<Item = (&'a String, u32)>, shown: &str) -> String {
+    let (names, percents): (Vec<_>, Vec<_>) = portions.unzip();
+    let Some((names, percent)) = join_names(names).zip(percents.first()) else {
+        return String::new();
+    };
+    format!(
+        "worldwide: {}; this region has {percent} %, {shown}\n",
+        printable(&names)
+    )
 }
 
 /// The worldwide limits of one region.

@@ -1,12 +1,14 @@
 //! The parts of commands that concern a world of regions.
 
 mod apply;
+mod asking;
 mod counters;
 mod limits;
 mod options;
 mod regions;
 mod replies;
 mod reset;
+mod spread;
 mod sums;
 
 use std::time::Duration;
@@ -17,12 +19,12 @@ use weir_proto::regions::MISSING_SOURCE_KEY;
 pub(super) use self::{
     apply::apply,
     counters::add_counters,
-    limits::WorldLimits,
+    limits::{WorldLimits, note_on_packet_limits, note_on_request_limits},
     options::{misuse_of_apply, misuse_of_region},
     regions::Regions,
     reset::reset_elsewhere,
+    spread::Spread,
 };
-use crate::client::ClientError;
 
 /// Time limit for the reply of a region whose link is up. Then the command goes on without it.
 const REGION_TIMEOUT: Duration = Duration::from_secs(8);
@@ -37,14 +39,5 @@ pub(super) fn warn_of_missing_source<T>(reply: &Response<T>) {
         eprintln!(
             "weir: warning: the source {source} is unreachable; this region's copy may lack its latest changes"
         );
-    }
-}
-
-/// Returns the reason why a region has not replied, without the advice for changes.
-fn cause(error: &anyhow::Error) -> String {
-    match error.downcast_ref() {
-        Some(ClientError::Unavailable(reason) | ClientError::Other(reason)) => reason.clone(),
-        Some(ClientError::TimedOut) => "no reply in time".to_owned(),
-        _ => format!("{error:#}"),
     }
 }

@@ -6,16 +6,19 @@ use serde::Serialize;
 use tokio::time::sleep;
 use weir_proto::regions::{
     Currency,
-    v1::{LinkState, RegionView},
+    v1::{Deviation, LinkState, RegionView, Subject},
 };
 
-use super::{REGION_TIMEOUT, cause};
+use super::{
+    REGION_TIMEOUT,
+    asking::{ask_each, survey},
+};
 use crate::{
     cli::Cli,
-    client::{self, Channel, ClientError},
+    client::{self, Channel, ClientError, cause},
     command::{status, with_runtime},
+    hints,
     number::span,
-    regions::{ask_each, survey},
     table::{Align, Cell, Table, Tone, output_has_colour, printable},
     view::Status,
 };
@@ -49,6 +52,8 @@ struct Region {
     #[serde(rename = "source")]
     is_source: bool,
     documents: String,
+    #[serde(skip)]
+    has_own_limits: bool,
     /// Missing unless the region has replied.
     #[serde(flatten)]
     fleet: Option<Fleet>,
@@ -108,7 +113,8 @@ impl Regions {
                 true => replies.next(),
                 false => own.filter(|_| view.link() == LinkState::Here).map(Ok),
             };
-            Region::new(view, views, status)
+            let is_local = view.link() == LinkState::Here && !channel.names_region();
+            Region::new(view, views, status, is_local)
         })))
     }
 
@@ -117,6 +123,12 @@ impl Regions {
             own,
             regions: &self.0,
         }
+    }
+
+    /// Returns the name of the responding region if it has its own packet limits, whose trial the source cannot confirm.
+    pub(in crate::command) fn here_with_own_limits(&self) -> Option<&str> {
+        let here = self.0.iter().find(|region| region.is_here())?;
+        here.has_own_limits.then_some(&here.name)
     }
 
     /// Prints the table after an empty line, if there are regions.
@@ -156,10 +168,12 @@ impl Regions {
 }
 
 impl Region {
+    /// `is_local` is true if commands reach the region without `--region`.
     fn new(
         view: &RegionView,
         all: &[RegionView],
         status: Option<Result<&Status, &anyhow::Error>>,
+        is_local: bool,
     ) -> Self {
         let documents = Currency::of(view, all);
         let mut problems = match status {
@@ -172,6 +186,9 @@ impl Region {
             problems.push(format!(
                 "its documents, API keys or overrides differ from those of the source: {documents}"
             ));
+        }
+        for problem in &mut problems {
+            *problem = hints::in_region((!is_local).then_some(&view.name), problem);
         }
         Self {
             name: view.name.clone(),
@@ -186,6 +203,9 @@ impl Region {
             state: state(view, &problems),
             is_source: view.is_source,
             documents: documents.to_string(),
+            has_own_limits: view
+                .copy_of(Subject::Limits)
+                .is_some_and(|copy| copy.deviation() == Deviation::OwnFile),
             fleet: status.and_then(Result::ok).map(|status| Fleet {
                 hosts: status.members.len(),
                 live_hosts: status.members.iter().filter(|member| member.live).count(),

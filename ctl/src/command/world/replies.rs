@@ -3,12 +3,14 @@
 use serde::Serialize;
 use weir_proto::regions::v1::LinkState;
 
-use super::{REGION_TIMEOUT, cause};
+use super::{
+    REGION_TIMEOUT,
+    asking::{ask_each, survey},
+};
 use crate::{
     cli::Cli,
-    client::{self, Channel},
+    client::{self, Channel, cause},
     command::with_runtime,
-    regions::{ask_each, members, survey},
     table::printable,
 };
 
@@ -40,7 +42,8 @@ impl<T: Send + 'static> Replies<T> {
         }
         with_runtime(async {
             let channel = client::channel(cli, cli.timeout).await?;
-            let views = members(survey(&channel).await?);
+            let mut views = survey(&channel).await?;
+            views.retain(|view| !view.is_removed && view.link() != LinkState::NotJoined);
             let Some(here) = views.iter().position(|view| view.link() == LinkState::Here) else {
                 return Ok(None);
             };

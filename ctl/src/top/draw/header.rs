@@ -12,6 +12,7 @@ use super::{
     grid::{Pen, shifted, width_of},
 };
 use crate::{
+    hints,
     number::{counted, span},
     table::printable,
     top::{screen::Screen, theme::Theme},
@@ -84,14 +85,16 @@ fn alarm(screen: &Screen) -> Option<(String, Style)> {
             "no leader: nodes fall to their floors or kept shares; numbers are those of one node";
         return Some((text.to_owned(), theme.bad()));
     }
+    let hint = |text: &str| hints::in_region(screen.region.as_deref(), text);
     let Some(trial) = overview.trial else {
-        return Some((printable(&trouble_of_gates(screen)?), theme.bad()));
+        return Some((printable(&hint(&trouble_of_gates(screen)?)), theme.bad()));
     };
     Some((
         format!(
-            "packet limits revision {} is undone in {} unless `weir confirm` keeps it",
+            "packet limits revision {} is undone in {} unless {} keeps it",
             trial.version,
-            span(trial.confirm_within_ms)
+            span(trial.confirm_within_ms),
+            hint("`weir confirm`")
         ),
         theme.warning(),
     ))

@@ -10,9 +10,10 @@ use weir_proto::regions::v1::{
     documents_client::DocumentsClient, latest_reply,
 };
 
-use super::survey;
+use super::asking::survey;
 use crate::{
-    client::{Channel, ClientError},
+    client::{Channel, ClientError, cause},
+    hints,
     table::{Align, Cell, Table, Tone},
 };
 
@@ -46,7 +47,7 @@ struct Row {
 
 /// The state of a change in each region. There are none outside a world.
 #[derive(Debug, Default, Serialize)]
-pub(crate) struct Spread {
+pub(in crate::command) struct Spread {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     regions: Vec<Row>,
     /// The reason why the state of the regions is unknown.
@@ -56,7 +57,7 @@ pub(crate) struct Spread {
 
 impl Spread {
     /// Waits until each region has all changes of a subject so far, or has a problem.
-    pub(crate) async fn wait(
+    pub(in crate::command) async fn wait(
         channel: &Channel,
         subject: Subject,
         time_limit: Duration,
@@ -89,15 +90,10 @@ impl Spread {
     }
 
     /// Returns the result of a wait that has failed.
-    pub(crate) fn unknown(error: &anyhow::Error) -> Self {
-        let reason = match error.downcast_ref() {
-            // Its usual text says that no change was confirmed.
-            Some(ClientError::Unavailable(reason)) => reason.clone(),
-            _ => format!("{error:#}"),
-        };
+    pub(in crate::command) fn unknown(error: &anyhow::Error) -> Self {
         Self {
             regions: Vec::new(),
-            regions_error: Some(reason),
+            regions_error: Some(cause(error)),
         }
     }
 
@@ -143,7 +139,7 @@ impl Spread {
     }
 
     /// Returns a sentence for each region that may lack the change. `effect` is the consequence there, if it matters.
-    pub(crate) fn failures(&self, effect: Option<&str>) -> Vec<String> {
+    pub(in crate::command) fn failures(&self, effect: Option<&str>) -> Vec<String> {
         let effect = effect
             .map(|effect| format!(". Until then it {effect}"))
             .unwrap_or_default();
@@ -175,7 +171,7 @@ impl Spread {
     }
 
     /// Returns a table with a row for each region, or an empty text.
-    pub(crate) fn table(&self, has_colour: bool) -> String {
+    pub(in crate::command) fn table(&self, has_colour: bool) -> String {
         if self.regions.is_empty() {
             return String::new();
         }
@@ -249,5 +245,5 @@ fn judge(
             "its leader has not reported the change in time",
         ),
     };
-    (state, Some(reason.to_owned()))
+    (state, Some(hints::in_region(Some(&view.name), reason)))
 }

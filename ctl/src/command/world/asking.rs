@@ -12,7 +12,7 @@ use weir_proto::regions::v1::{
 use crate::client::{Channel, ClientError};
 
 /// Returns all regions. There are none if the fleet belongs to no world, or if its node is too old for one.
-pub(crate) async fn survey(channel: &Channel) -> Result<Vec<RegionView>, ClientError> {
+pub(super) async fn survey(channel: &Channel) -> Result<Vec<RegionView>, ClientError> {
     match RegionsClient::new(channel.clone())
         .survey(SurveyRequest {})
         .await
@@ -23,17 +23,8 @@ pub(crate) async fn survey(channel: &Channel) -> Result<Vec<RegionView>, ClientE
     }
 }
 
-/// Returns the regions that have joined and are not removed; none unless the responding fleet is one of them.
-pub(crate) fn members(mut views: Vec<RegionView>) -> Vec<RegionView> {
-    views.retain(|view| !view.is_removed && view.link() != LinkState::NotJoined);
-    if !views.iter().any(|view| view.link() == LinkState::Here) {
-        views.clear();
-    }
-    views
-}
-
 /// Runs a call in each of these regions, and returns the results in their order. A region without a link fails at once.
-pub(crate) async fn ask_each<T: Send + 'static, F>(
+pub(super) async fn ask_each<T: Send + 'static, F>(
     channel: &Channel,
     views: &[RegionView],
     time_limit: Duration,
@@ -45,7 +36,7 @@ where
     let calls = Vec::from_iter(views.iter().map(|view| match view.link() {
         LinkState::Here | LinkState::Up => Ok(tokio::spawn(timeout(
             time_limit,
-            call(channel.in_region(&view.name)),
+            call(channel.in_region(Some(&view.name))),
         ))),
         _ => Err(anyhow!("{}", view.reason)),
     }));
