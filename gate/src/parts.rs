@@ -25,7 +25,7 @@ pub(crate) struct RunningGate {
     pub counting: Counting,
     pub gateway: Gateway,
     /// True if it has a port that serves routes or actions.
-    needs_document: bool,
+    pub needs_document: bool,
     pub ratelimit: Option<Embedded>,
     is_stopping: AtomicBool,
     pub sampler: Arc<Sampler>,

@@ -9,7 +9,7 @@ use weir_proto::{
     admin::v1::{StatusRequest, admin_client::AdminClient},
     gate::v1::{FollowExperimentsRequest, experiment_feed_client::ExperimentFeedClient},
 };
-use weir_testkit::{DEADLINE, World, http, wait_until};
+use weir_testkit::{DEADLINE, Gate, World, http, wait_until};
 use weir_tls::{Credentials, Expected, Security, TlsFiles, connect_over};
 
 use crate::requests::{
@@ -26,7 +26,7 @@ limit = [{ name = "all", actions = "sms", per = "customer", rate = "900 requests
 
 #[test]
 fn a_fleet_with_other_data_and_gates_becomes_a_region() {
-    let world = World::unjoined();
+    let mut world = World::unjoined();
     let file = world.file("us", &World::PORTIONS);
     for region in ["us", "eu"] {
         world.apply(region, REQUESTS, &[]).text();
@@ -37,7 +37,7 @@ fn a_fleet_with_other_data_and_gates_becomes_a_region() {
     world.apply("eu", &file, &["--force"]).text();
     world.apply("ap", &file, &[]).text();
     world.wait_until_settled();
-    resets_need_only_the_regions_with_counters(&world);
+    resets_need_only_the_regions_with_counters(&mut world);
     a_link_survives_a_stall_that_ends_other_connections(&world);
 }
 
@@ -86,7 +86,7 @@ fn the_replaced_records_are_listed(world: &World, file: &str) {
     assert!(!refused.printed().contains(&key));
 }
 
-fn resets_need_only_the_regions_with_counters(world: &World) {
+fn resets_need_only_the_regions_with_counters(world: &mut World) {
     let [us, eu] = ["us", "eu"]
         .map(|region| world.gate(region, |_| {}))
         .map(|mut gate| {
@@ -94,19 +94,45 @@ fn resets_need_only_the_regions_with_counters(world: &World) {
             wait_until("the call is allowed", || take(&gate, "sms customer=acme"));
             gate
         });
-    let by_operator = || weir(world.node("us"), "limits reset all acme");
+    let by_operator = |world: &World| weir(world.node("us"), "limits reset all acme");
     let by_application = || {
         let body = r#"{"action": "sms", "customer": "acme"}"#;
         let mut connection = http::Connection::open(us.http, DEADLINE).unwrap();
         connection.post("/v1/reset", body).unwrap().status
     };
     wait_until("both resets succeed", || {
-        by_operator().code == Some(0) && by_application() == 200
+        by_operator(world).code == Some(0) && by_application() == 200
     });
+
+    let files = tempfile::tempdir().unwrap();
+    let mut for_envoy = world.gate("ap", |gate| {
+        for key in ["http.listen", "api.redis", "api.http"] {
+            gate.remove(key);
+        }
+        gate.set_text("ratelimit.listen", "127.0.0.1:0");
+        gate.set_path("ratelimit.files", files.path());
+    });
+    for_envoy.wait_until_ready();
+    wait_until("a gate without a requests file is asked", || {
+        weir(world.node("ap"), "explain sms customer=acme")
+            .errors
+            .contains("no requests file")
+    });
+    wait_until("it hinders no reset", || {
+        by_operator(world).code == Some(0) && by_application() == 200
+    });
+
+    let mut ap = Gate::beside(world.add_node("ap"), |_| {});
+    ap.wait_until_ready();
+    for _ in 0..2 {
+        wait_until("the other gate gives the region its whole part", || {
+            by_application() == 200 && take(&ap, "sms customer=acme cost=225")
+        });
+    }
 
     // The counters would return with the gate.
     drop(eu);
-    by_operator().fails_with("the region eu has not confirmed");
+    by_operator(world).fails_with("the region eu has not confirmed");
     assert_eq!(by_application(), 503);
 }
 

@@ -172,6 +172,49 @@ fn regions_divide_request_limits_through_resets_changes_and_restarts() {
 }
 
 #[test]
+fn regions_divide_the_counter_of_a_crowd_and_take_refunds_back() {
+    const MAX_KEYS: u64 = 40;
+    const FILE: &str = r#"
+version = 2
+route = [
+    { name = "page", path = "/", auth = [], respond = { status = 200 } },
+    { name = "free", path = "/free", auth = [], respond = { status = 404 } },
+]
+
+[[limit]]
+name = "page"
+per = ["header:x-key"]
+quota = "7 requests/month"
+count = { status = [200] }
+scope = "world"
+"#;
+    let world = World::start();
+    let mut gates = World::PORTIONS.map(|(region, _)| {
+        world.gate(region, |gate| {
+            gate.set_variable("WEIR_MAX_KEYS", &MAX_KEYS.to_string());
+        })
+    });
+    world.apply("us", FILE, &[]).text();
+    gates.iter_mut().for_each(Gate::wait_until_ready);
+    let get =
+        |gate: &Gate, path, key| http::get(gate.proxy, path, &format!("x-key: {key}\r\n")).unwrap();
+    let parts = gates.each_ref().map(|gate| {
+        assert!((0..8).all(|_| get(gate, "/free", 0).status == 404));
+        let mut keys = 0..;
+        let mut next = || get(gate, "/", keys.next().unwrap()).status;
+        let shared = || gate.metric(r#"weir_request_limit_shared_total{limit="page"}"#);
+        wait_until("the shared counter is used up", || next() == 429);
+        let part = shared() - 1;
+        assert!(
+            (0..MAX_KEYS).all(|_| next() == 429),
+            "no key has a larger part"
+        );
+        part
+    });
+    assert_eq!(parts.iter().sum::<u64>(), 7, "{parts:?}");
+}
+
+#[test]
 fn a_gate_whose_node_misses_the_joining_and_a_change_keeps_to_the_portion() {
     let mut world = World::unjoined();
     world.add_node("us");

@@ -54,6 +54,7 @@ pub(crate) async fn answer(parts: &RunningGate, question: GateQuestion) -> GateR
             obstacle.downcast_ref(),
             Some(CallError::UnknownAction { .. })
         ),
+        serves_only_envoy: !parts.needs_document,
         ..GateReply::default()
     })
 }

@@ -61,37 +61,49 @@ impl QuestionsService {
         QuestionsServer::new(self).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
-    /// Asks the live members, in the order in which they accept a connection, until one has a gate.
+    /// Asks the live members, in the order in which they accept a connection, until one has a gate with a requests file.
     async fn ask_members(
         &self,
         request: Request<GateQuestion>,
     ) -> Result<Response<GateReply>, Status> {
         let status = self.admin.status(Request::new(StatusRequest {})).await?;
-        if is_reset_of_other_region(&request) && has_no_counters(status.get_ref()) {
-            return Ok(Response::new(GateReply {
-                json: serde_json::json!({ "existed": false }).to_string(),
-                text: "this region has no gates, and so no counters".to_owned(),
-                ..GateReply::default()
-            }));
-        }
-        let question = request.into_inner();
-        let members = status.into_inner().members.into_iter();
-        let live = members
+        let (status, question) = (status.get_ref(), request.get_ref());
+        let live = status
+            .members
+            .iter()
             .filter(|member| member.live)
-            .filter_map(|member| member.node);
+            .filter_map(|member| member.node.clone());
         let mut connections: JoinSet<_> = live
             .map(|node| questions_of(node, self.security.clone()))
             .collect();
         let mut has_older_members = false;
-        while let Some(connection) = connections.join_next().await {
+        let mut of_envoy_gates = Vec::new();
+        loop {
+            if is_reset_of_other_region(&request)
+                && known_gates(status) == Some(of_envoy_gates.len())
+            {
+                return Ok(Response::new(GateReply {
+                    json: serde_json::json!({ "existed": false }).to_string(),
+                    text: "no gate of this region reads a requests file, so it has no counters"
+                        .to_owned(),
+                    ..GateReply::default()
+                }));
+            }
+            let Some(connection) = connections.join_next().await else {
+                break;
+            };
             let Ok(Some(mut member)) = connection else {
                 continue;
             };
             match member.ask(forwarded_request(question.clone())).await {
                 Err(status) if status.code() == Code::FailedPrecondition => {}
                 Err(status) if status.code() == Code::Unimplemented => has_older_members = true,
+                Ok(reply) if reply.get_ref().serves_only_envoy => of_envoy_gates.push(reply),
                 reply => return reply,
             }
+        }
+        if let Some(reply) = of_envoy_gates.pop() {
+            return Ok(reply);
         }
         Err(Status::failed_precondition(match has_older_members {
             true => {
@@ -125,6 +137,9 @@ impl Questions for QuestionsService {
             Err(status) if status.code() == Code::FailedPrecondition && !is_forwarded(&request) => {
                 self.ask_members(request).await
             }
+            Ok(reply) if reply.serves_only_envoy && !is_forwarded(&request) => {
+                self.ask_members(request).await
+            }
             reply => reply.map(Response::new),
         }
     }
@@ -138,11 +153,12 @@ fn is_reset_of_other_region(request: &Request<GateQuestion>) -> bool {
     }
 }
 
-/// Returns true if the leader lists no gate. It also lists a stopped one, whose counters would return from its disk.
-fn has_no_counters(status: &StatusReply) -> bool {
+/// Returns the number of gates that the leader lists. These include stopped ones, whose counters would return.
+fn known_gates(status: &StatusReply) -> Option<usize> {
     let members = || status.members.iter();
     let is_from_leader = members().any(|member| member.last_report_ms.is_some());
-    is_from_leader && !status.lacks_leader && members().all(|member| member.gate.is_none())
+    (is_from_leader && !status.lacks_leader)
+        .then(|| members().filter(|member| member.gate.is_some()).count())
 }
 
 async fn as_json(object: impl Serialize + Send + 'static) -> Result<Response<GateReply>, Status> {
