@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, fmt};
 
+use weir_coord_core::timing::DRIFT_PER_MILLE;
 use weir_model::{Amount, Generation, HotKey, Nanos, Policy, PolicyVersion, Scale, Term};
 
 use crate::{
@@ -10,6 +11,9 @@ use crate::{
     limits::Policies,
     settings::{STEP, Settings},
 };
+
+/// The greatest speed of a host's clock: 1 + ρ.
+pub(crate) const CLOCK_SPEED: f64 = 1.0 + DRIFT_PER_MILLE as f64 / 1_000.0;
 
 /// A broken guarantee or invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,7 +32,27 @@ impl fmt::Display for Violation {
     }
 }
 
-/// The receiver's bucket of one limit: `d = max(0, d − R(1+ρ)·Δt) + n`, and `d ≤ B` always.
+/// The bucket of a receiver, in tokens: `d = max(0, d − R(1+ρ)·Δt) + n`, and `d ≤ B` always.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Bucket {
+    pub(crate) level: f64,
+    /// The tokens of the present step.
+    pub(crate) arrived: f64,
+}
+
+impl Bucket {
+    /// Ends a step. Returns the observed values if the bucket overflows.
+    pub(crate) fn end_step(&mut self, rate: f64, burst: f64) -> Result<(), String> {
+        let drain = STEP.as_secs_f64() * CLOCK_SPEED;
+        self.level = (self.level - rate * drain).max(0.0) + std::mem::take(&mut self.arrived);
+        if self.level > burst + 1e-6 {
+            return Err(format!("{:.1} in the bucket of {burst}", self.level));
+        }
+        Ok(())
+    }
+}
+
+/// The receiver of one limit.
 ///
 /// While policies change, it has the largest budget of any policy in use. A lower budget applies, with a new
 /// bucket, once the leader reports that the cut is complete.
@@ -42,8 +66,7 @@ pub(super) struct Receiver {
     pub(super) highest: Amount,
     /// Sum of what all kernels may spend.
     pub(super) held: Amount,
-    pub(super) level: f64,
-    pub(super) arrived: f64,
+    pub(super) bucket: Bucket,
     /// Tokens that have arrived since the start.
     pub(super) total: u64,
 }
@@ -83,8 +106,7 @@ impl Oracle {
             policy: PolicyVersion(1),
             highest: limit.budget.rescaled_up(limit.scale, FINEST),
             held: Amount::ZERO,
-            level: 0.0,
-            arrived: 0.0,
+            bucket: Bucket::default(),
             total: 0,
         });
         Self {
@@ -139,7 +161,7 @@ impl Oracle {
     /// Returns the level of a limit's receiver, in tokens.
     #[must_use]
     pub fn level(&self, number: usize) -> f64 {
-        self.receivers[number].level
+        self.receivers[number].bucket.level
     }
 
     /// Records a changed grant in a kernel.
@@ -159,14 +181,14 @@ impl Oracle {
         if receiver.promised != budget && budget.fits(receiver.promised) {
             receiver.promised = budget;
             receiver.policy = version;
-            receiver.level = 0.0;
+            receiver.bucket.level = 0.0;
             self.cuts += 1;
         }
     }
 
     /// Records the traffic of one limit on one host in this step.
     pub fn count(&mut self, limit: usize, host: usize, offered: u64, admitted: u64) {
-        self.receivers[limit].arrived += admitted as f64;
+        self.receivers[limit].bucket.arrived += admitted as f64;
         self.receivers[limit].total += admitted;
         if limit == 0 {
             self.figures.count(host, offered, admitted);

@@ -2,7 +2,7 @@
 
 use weir_model::{HotKey, Limit, PolicyVersion, prefix::Prefix};
 
-use crate::{limit::SCALE, limits::Policies, rng::Rng};
+use crate::{limit::SCALE, limits::Policies, oracle::Bucket, rng::Rng};
 
 /// Distribution of a source's traffic over hosts and time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,8 +29,7 @@ pub struct Source {
     spread: Spread,
     target: usize,
     /// Level of the receiver's bucket, in tokens.
-    pub(super) level: f64,
-    pub(super) arrived: f64,
+    pub(super) bucket: Bucket,
     /// Tokens that all hosts have admitted.
     pub admitted: u64,
 }
@@ -64,8 +63,7 @@ pub fn source(limit: &Limit, spread: Spread, parts: f64, number: u16) -> Source 
         limit: limit.clone(),
         spread,
         target: usize::from(number),
-        level: 0.0,
-        arrived: 0.0,
+        bucket: Bucket::default(),
         admitted: 0,
     }
 }

@@ -3,18 +3,17 @@
 use std::{collections::BTreeMap, ops::Add};
 
 use serde::Serialize;
-use weir_gate_core::Limit;
-use weir_model::{Amount, Nanos};
+use weir_model::Amount;
 
 use crate::{
     limit::FINEST,
-    settings::STEP,
+    oracle::Bucket,
     world::{
         World,
         gates::{
             accounts::Account,
             limits::Customer,
-            oracle::{Answer, CLOCK_SPEED, Finding},
+            oracle::{Answer, Bound, Finding},
         },
     },
 };
@@ -67,7 +66,7 @@ impl Add for RegionsTally {
 #[derive(Debug, Default)]
 struct Receiver {
     budget: Amount,
-    level: f64,
+    bucket: Bucket,
     total: u64,
 }
 
@@ -103,10 +102,7 @@ impl RegionsOracle {
         admissions.sort_by_key(|(_, (answer, _))| answer.at);
         for (region, (answer, is_excused)) in admissions {
             let customer = answer.request.customer;
-            let end_s = match customer.limit().larger {
-                Limit::Quota { .. } => answer.outcome.receipt.position,
-                _ => 0,
-            };
+            let end_s = answer.window_end_s();
             *self.used.entry((region, customer, end_s)).or_default() += answer.request.kept();
             if is_excused {
                 tally.excused_admissions += 1;
@@ -146,65 +142,46 @@ impl RegionsOracle {
                 format!("{name}: the kernels of all regions hold {held:?} of {budget:?}"),
             ));
         }
-        let total = fleets
+        let total: u64 = fleets
             .iter()
             .map(|fleet| fleet.oracle.receivers[number].total)
             .sum();
-        let unit = f64::from(1_u32 << FINEST.fraction_bits);
-        let before = self.receivers.entry(number).or_default();
-        let drained = budget.rate.0 as f64 / unit * STEP.as_secs_f64() * CLOCK_SPEED;
-        let kept = if before.budget.fits(budget) {
-            before.level
-        } else {
-            0.0
-        };
-        let level = (kept - drained).max(0.0) + (total - before.total) as f64;
-        *before = Receiver {
-            budget,
-            level,
-            total,
-        };
-        let burst = budget.burst.0 as f64 / unit;
-        if level > burst + 1e-6 {
-            return Err((
-                "I7",
-                format!("{name}: {level:.1} of all regions in the bucket of {burst}"),
-            ));
+        let receiver = self.receivers.entry(number).or_default();
+        if !receiver.budget.fits(budget) {
+            receiver.bucket = Bucket::default();
         }
-        Ok(())
+        receiver.bucket.arrived = (total - receiver.total) as f64;
+        receiver.budget = budget;
+        receiver.total = total;
+        receiver
+            .bucket
+            .end_step(
+                FINEST.tokens_per_second(budget.rate),
+                FINEST.tokens(budget.burst),
+            )
+            .map_err(|excess| ("I7", format!("{name} in all regions: {excess}")))
     }
 
-    /// Checks G2 and G3, with the larger numbers.
+    /// Checks G2 and G3.
     fn check_request(&mut self, answer: &Answer, regions: usize) -> Result<(), Finding> {
-        let Answer {
-            request,
-            outcome,
-            at: now,
-            ..
-        } = answer;
-        let limit = request.customer.limit();
-        let account = self.accounts.entry(request.customer).or_default();
-        let size = limit.larger.size();
-        let excess = if let Limit::Bucket { tokens, .. } = limit.larger {
-            let mut rate = f64::from(tokens.get()) * CLOCK_SPEED;
-            if limit.smaller.size() != size {
-                // Different bursts are dealt with different roundings, which may add R/B in each region.
-                rate += rate / f64::from(limit.smaller.size()) * regions as f64;
-            }
-            let allowed = |start: Nanos| f64::from(size) + rate * (*now - start).as_secs_f64();
-            let found = account.add_to_bucket(request, *now, allowed);
-            found.map(|(span, hits)| ("G2", format!("{hits} hits in {span:?}")))
-        } else {
-            let end_s = outcome.receipt.position;
-            let hits = account.add_to_window(end_s, request.kept());
-            (hits > size.into()).then(|| ("G3", format!("{hits} hits in the window until {end_s}")))
+        let customer = answer.request.customer;
+        let limit = customer.limit();
+        let mut bound = Bound {
+            rate: 1.0,
+            capacity: 1.0,
+            failures: &[],
         };
-        match excess {
-            Some((check, hits)) => Err((
-                check,
-                format!("{}: all regions admit {hits}; {answer:?}", limit.name),
-            )),
-            None => Ok(()),
+        if limit.smaller.size() != limit.larger.size() {
+            // Different bursts are dealt with different roundings, which may add R/B in each region.
+            bound.rate += regions as f64 / f64::from(limit.smaller.size());
         }
+        bound
+            .judge(self.accounts.entry(customer).or_default(), answer)
+            .map_err(|(check, excess)| {
+                (
+                    check,
+                    format!("{} in all regions: {excess}; {answer:?}", limit.name),
+                )
+            })
     }
 }

@@ -1,30 +1,26 @@
 //! Checks a world after each step.
 
-use weir_coord_core::timing::DRIFT_PER_MILLE;
 use weir_model::{Amount, Generation, NodeId, Term, Units, UnitsPerSecond, message::ProposalId};
 
 use super::World;
 use crate::{
     host::Host,
     limit::{FINEST, SCALE},
-    settings::{STEP, TIMING},
+    settings::TIMING,
 };
 
 impl World {
     /// Checks guarantee 1 as the receiver sees it, and I1, I3, I4 and I6, after each step.
     pub fn check_step(&mut self) {
         self.oracle.steps += 1;
-        let drain = STEP.as_secs_f64() * (1.0 + f64::from(DRIFT_PER_MILLE) / 1_000.0);
-        let unit = f64::from(1_u32 << FINEST.fraction_bits);
         for (number, limit) in self.policy.limits.iter().enumerate() {
             let receiver = &mut self.oracle.receivers[number];
-            let rate = receiver.promised.rate.0 as f64 / unit;
-            receiver.level = (receiver.level - rate * drain).max(0.0) + receiver.arrived;
-            receiver.arrived = 0.0;
-            let (level, burst) = (receiver.level, receiver.promised.burst.0 as f64 / unit);
+            let rate = FINEST.tokens_per_second(receiver.promised.rate);
             // A host that returns to a grant brings the tokens that its kept share has saved.
-            if level > burst * f64::from(1 + u8::from(limit.is_kept())) + 1e-6 {
-                let details = format!("{}: {level:.1} in the bucket of {burst}", limit.name);
+            let burst =
+                FINEST.tokens(receiver.promised.burst) * f64::from(1 + u8::from(limit.is_kept()));
+            if let Err(excess) = receiver.bucket.end_step(rate, burst) {
+                let details = format!("{}: {excess}", limit.name);
                 self.oracle.report_violation("guarantee 1", details);
             }
         }
@@ -210,7 +206,7 @@ impl World {
     }
 
     /// Returns one unit of the coarsest policy for each host, in the finest units.
-    pub(super) fn rounding(&self) -> Amount {
+    fn rounding(&self) -> Amount {
         let units = (self.hosts.len() as u64) << (FINEST.fraction_bits - SCALE.fraction_bits);
         Amount {
             rate: UnitsPerSecond(units),

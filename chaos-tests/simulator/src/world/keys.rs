@@ -3,7 +3,7 @@
 //! Keyed limits are optional in a run and follow the leased ones. Policies change their units, but not their
 //! budgets. The unleased share of a key is a separate bucket here, not a slot of the kernel's table.
 
-use weir_coord_core::{follower::Grant, host::Host as _, timing::DRIFT_PER_MILLE};
+use weir_coord_core::{follower::Grant, host::Host as _};
 use weir_model::{
     Amount, HeavyKey, Nanos, UnitsPerSecond,
     message::{LimitReport, Report},
@@ -11,7 +11,7 @@ use weir_model::{
 };
 
 use super::World;
-use crate::{host::Host, limits::Policies, settings::STEP, source::Source};
+use crate::{host::Host, limits::Policies, oracle::Bucket, settings::STEP, source::Source};
 
 /// Ticks between two reports of heavy keys by a host.
 const HEAVY_KEY_REPORT_TICKS: u64 = 5;
@@ -133,7 +133,7 @@ impl World {
                 *fraction -= offered as f64;
                 *counted += offered;
                 let admitted = host.admit_key(&self.policies, source, offered, local);
-                source.arrived += admitted as f64;
+                source.bucket.arrived += admitted as f64;
                 source.admitted += admitted;
             }
         }
@@ -142,7 +142,6 @@ impl World {
     /// Checks guarantee 1 for each key at its receiver. For an elastic key it starts when every host uses the
     /// key's grant.
     pub(crate) fn check_keys(&mut self) {
-        let drain = STEP.as_secs_f64() * (1.0 + f64::from(DRIFT_PER_MILLE) / 1_000.0);
         let hosts = self.hosts.len();
         let mut found = None;
         for source in &mut self.sources {
@@ -150,16 +149,12 @@ impl World {
             let is_promised = source.limit.promise == Promise::Strict
                 || powered.all(|host| host.is_hot(&self.policies, source));
             let (rate, burst) = source.promised(hosts);
-            let arrived = std::mem::take(&mut source.arrived);
-            source.level = if is_promised {
-                (source.level - rate * drain).max(0.0) + arrived
-            } else {
-                0.0
-            };
-            if source.level > burst + 1e-6 {
-                let (limit, key, level) = (&source.limit.name, source.key.key, source.level);
+            if !is_promised {
+                source.bucket = Bucket::default();
+            } else if let Err(excess) = source.bucket.end_step(rate, burst) {
                 found = Some(format!(
-                    "{limit} {key}: {level:.1} in the bucket of {burst}"
+                    "{} {}: {excess}",
+                    source.limit.name, source.key.key
                 ));
             }
         }

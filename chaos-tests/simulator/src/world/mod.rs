@@ -613,7 +613,7 @@ impl World {
                 counters.admitted += admitted;
                 self.oracle.count(number, index, offered, admitted);
                 if host.machine.is_on_kept_share(limit, local) {
-                    self.oracle.receivers[number].arrived -= admitted as f64;
+                    self.oracle.receivers[number].bucket.arrived -= admitted as f64;
                 }
             }
         }

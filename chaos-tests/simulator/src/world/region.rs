@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use weir_coord_core::{leader::PortionDelay, world::RegionState};
 use weir_model::{
-    Amount, NodeId, PolicyVersion,
+    Amount, NodeId, PolicyVersion, Units, UnitsPerSecond,
     time::millis,
     world::{Portion, WorldNews},
 };
@@ -99,18 +99,24 @@ impl World {
         wholes.fold(Amount::ZERO, Amount::max)
     }
 
-    /// Returns the amount by which a region's kernels may exceed I1 while its units change: 1/1,024 of a token each. The
-    /// ledger rounds their holdings up to the coarser units, in which a portion of a budget is no whole number.
+    /// Returns the rounding that I1 allows from a change to coarser units until rule 11 holds for it: less than one new
+    /// unit for each host. Runs of one fleet need none.
     pub(crate) fn rounding_of_portion(&self) -> Amount {
-        let scale = |version| self.policies.of(PolicyVersion(version)).limits[0].scale;
-        let changes_units = self.region.as_ref().is_some_and(|region| {
-            (region.promised.0..self.policies.last().0)
-                .any(|version| scale(version) != scale(version + 1))
-        });
-        if changes_units {
-            self.rounding()
-        } else {
-            Amount::ZERO
+        let Some(region) = &self.region else {
+            return Amount::ZERO;
+        };
+        let unit = |version| {
+            let scale = self.policies.of(PolicyVersion(version)).limits[0].scale;
+            1_u64 << (FINEST.fraction_bits - scale.fraction_bits)
+        };
+        let changes = region.promised.0..self.policies.last().0;
+        let of_host: u64 = changes
+            .map(|version| unit(version + 1).saturating_sub(unit(version)))
+            .sum();
+        let units = of_host * self.hosts.len() as u64;
+        Amount {
+            rate: UnitsPerSecond(units),
+            burst: Units(units),
         }
     }
 

@@ -22,7 +22,7 @@ pub struct Request {
     pub(super) cost: u64,
     /// True if it is such a difference, which counts also beyond the limit.
     pub(super) is_afterwards: bool,
-    pub(crate) at: Nanos,
+    pub(super) at: Nanos,
     /// The end of the latest window, and the hits that answers had confirmed in it before this request.
     pub(super) confirmed: (u64, u64),
     /// Its round, if it is for a limit with minimums.
@@ -66,7 +66,7 @@ impl Account {
     /// `allowed` returns for its start.
     ///
     /// An owner decides between request and answer, so all these decisions lie within the span.
-    pub(crate) fn add_to_bucket(
+    pub(super) fn add_to_bucket(
         &mut self,
         request: &Request,
         now: Nanos,
@@ -87,7 +87,7 @@ impl Account {
     }
 
     /// Adds hits to a window, and returns its sum.
-    pub(crate) fn add_to_window(&mut self, end_s: u64, hits: u64) -> u64 {
+    pub(super) fn add_to_window(&mut self, end_s: u64, hits: u64) -> u64 {
         let sum = self.windows.entry(end_s).or_default();
         *sum += hits;
         *sum

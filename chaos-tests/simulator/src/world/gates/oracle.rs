@@ -4,21 +4,19 @@ use std::{collections::BTreeMap, ops::Add, time::Duration};
 
 use serde::Serialize;
 use weir_gate_core::{Charge, GateId, Limit, Outcome, Verdict};
-use weir_model::{Nanos, partition::Table};
+use weir_model::{Nanos, health::MAX_CLOCK_SKEW, partition::Table};
 
 use super::{
     accounts::{Account, Request},
     limits::{Customer, DAY_S, USED_PARTITIONS},
     lineage::Lineage,
 };
-use crate::settings::Settings;
+use crate::{oracle::CLOCK_SPEED, settings::Settings};
 
 /// The time after an appointment, or after any other repair, from which a key with free tokens is admitted.
 pub(super) const RECOVERY_TIME: Duration = Duration::from_secs(1);
 /// The time after a failure's commit in which its new owner may begin to count.
 const FAILURE_REACH: Duration = Duration::from_secs(5);
-/// The greatest speed of a gate's clock.
-pub(crate) const CLOCK_SPEED: f64 = 1.001;
 /// The part of an elastic limit that may be admitted, with its excess.
 const WITH_EXCESS: f64 = 1.1;
 /// A step of a strict limit is one part in this number.
@@ -31,12 +29,97 @@ pub(crate) type Finding = (&'static str, String);
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Answer {
     pub(crate) request: Request,
-    pub(crate) outcome: Outcome,
+    pub(super) outcome: Outcome,
     pub(crate) at: Nanos,
     pub(super) gate: GateId,
     /// The number of gates in that gate's table, and its wall clock.
     pub(super) gates: u32,
     pub(super) unix: Duration,
+}
+
+impl Answer {
+    /// Returns true if a gate has decided by its own share.
+    fn is_by_share(&self) -> bool {
+        !self.outcome.has_owner() && !self.request.customer.limit().is_strict
+    }
+
+    /// Returns the end of the window in which it counts; 0 unless its limit is a quota.
+    pub(crate) fn window_end_s(&self) -> u64 {
+        let Limit::Quota { seconds, .. } = self.request.customer.limit().larger else {
+            return 0;
+        };
+        let length = seconds.get();
+        match self.is_by_share() {
+            true => (self.unix.as_secs() / length + 1) * length,
+            // The end of a borrowed block is that of the owner's window, on the borrower's clock.
+            false => (self.outcome.receipt.position + length / 2) / length * length,
+        }
+    }
+
+    /// Returns true if some gate's clock can have been in its window between request and response.
+    fn has_present_window(&self, length_s: u64) -> bool {
+        let earliest = self.unix - (self.at - self.request.at) - MAX_CLOCK_SKEW;
+        let latest = self.unix + MAX_CLOCK_SKEW;
+        let end_s = self.window_end_s();
+        // Both times are rounded outward, since a corrected clock is an estimate.
+        (earliest.as_secs()..=latest.as_secs() + 1 + length_s).contains(&end_s)
+    }
+}
+
+/// The most that an account may admit, in parts of the limit's larger numbers (G9).
+pub(crate) struct Bound<'a> {
+    pub(crate) rate: f64,
+    /// The part of the burst or quota.
+    pub(crate) capacity: f64,
+    /// The times of failures, each of which may lose the whole count.
+    pub(crate) failures: &'a [Nanos],
+}
+
+impl Bound<'_> {
+    /// Adds an admission to its account, and checks G2, G3 and G4.
+    pub(crate) fn judge(&self, account: &mut Account, answer: &Answer) -> Result<(), Finding> {
+        let Answer {
+            request, at: now, ..
+        } = answer;
+        let limit = request.customer.limit();
+        let capacities = |span: Duration| {
+            let within = |at: &&Nanos| *now - **at <= span + FAILURE_REACH;
+            self.capacity + self.failures.iter().rev().take_while(within).count() as f64
+        };
+        match limit.larger {
+            Limit::Bucket { tokens, burst, .. } => {
+                let rate = tokens.get() as f64 * self.rate * CLOCK_SPEED;
+                let allowed = |start| {
+                    let span: Duration = *now - start;
+                    f64::from(burst) * capacities(span) + rate * span.as_secs_f64()
+                };
+                if let Some((span, hits)) = account.add_to_bucket(request, *now, allowed) {
+                    let check = if limit.is_strict { "G2" } else { "G4" };
+                    return Err((check, format!("{hits} hits are admitted in {span:?}")));
+                }
+            }
+            Limit::Quota { seconds, quota, .. } => {
+                let length = seconds.get();
+                let end_s = answer.window_end_s();
+                let hits = account.add_to_window(end_s, request.kept());
+                if hits as f64 > f64::from(quota) * capacities(Duration::from_secs(length)) {
+                    let check = if limit.is_strict { "G3" } else { "G4" };
+                    return Err((
+                        check,
+                        format!("{hits} hits are admitted in the window until {end_s}"),
+                    ));
+                }
+                if !answer.has_present_window(length) {
+                    return Err((
+                        "G3",
+                        format!("a hit is admitted in the window until {end_s}"),
+                    ));
+                }
+            }
+            Limit::Window { .. } | Limit::Slots { .. } => {}
+        }
+        Ok(())
+    }
 }
 
 /// The work of the oracle, and the exceptions that it has granted.
@@ -313,69 +396,22 @@ impl RequestOracle {
         Ok(())
     }
 
-    /// Checks G2, G3 and G4, with the larger numbers (G9).
     fn judge_admission(&mut self, answer: &Answer) -> Result<(), Finding> {
-        let Answer {
-            request,
-            outcome,
-            at: now,
-            ..
-        } = answer;
-        let limit = request.customer.limit();
-        let sharer = (!outcome.has_owner() && !limit.is_strict).then_some(answer.gate);
-        let account = self.accounts.entry((request.customer, sharer)).or_default();
+        let customer = answer.request.customer;
+        let sharer = answer.is_by_share().then_some(answer.gate);
         let (part, failures) = match sharer {
             Some(_) => (1.0 / f64::from(answer.gates), &[][..]),
-            None if limit.is_strict => (1.0, &[][..]),
+            None if customer.limit().is_strict => (1.0, &[][..]),
             None => (
                 WITH_EXCESS,
-                &self.histories[request.customer.partition].failures[..],
+                &self.histories[customer.partition].failures[..],
             ),
         };
-        // Each failure may lose the whole count of an elastic limit.
-        let capacities = |span: Duration| {
-            let within = |at: &&Nanos| *now - **at <= span + FAILURE_REACH;
-            part + failures.iter().rev().take_while(within).count() as f64
+        let bound = Bound {
+            rate: part,
+            capacity: part,
+            failures,
         };
-        match limit.larger {
-            Limit::Bucket { tokens, burst, .. } => {
-                let rate = f64::from(tokens.get()) * part * CLOCK_SPEED;
-                let allowed = |start| {
-                    let span: Duration = *now - start;
-                    f64::from(burst) * capacities(span) + rate * span.as_secs_f64()
-                };
-                if let Some((span, hits)) = account.add_to_bucket(request, *now, allowed) {
-                    let check = if limit.is_strict { "G2" } else { "G4" };
-                    return Err((check, format!("{hits} hits are admitted in {span:?}")));
-                }
-            }
-            Limit::Quota { seconds, quota, .. } => {
-                let length = seconds.get();
-                let end_s = match sharer {
-                    Some(_) => (answer.unix.as_secs() / length + 1) * length,
-                    // The end of a borrowed block is that of the owner's window, on the borrower's clock.
-                    None => (outcome.receipt.position + length / 2) / length * length,
-                };
-                let hits = account.add_to_window(end_s, request.kept());
-                if hits as f64 > f64::from(quota) * capacities(Duration::from_secs(length)) {
-                    let check = if limit.is_strict { "G3" } else { "G4" };
-                    return Err((
-                        check,
-                        format!("{hits} hits are admitted in the window until {end_s}"),
-                    ));
-                }
-                // The window of an admission is the present one on some gate's clock. A stopped gate responds late.
-                let present_s = answer.unix.as_secs() + length / 2;
-                let asked_s = present_s - (*now - request.at).as_secs();
-                if end_s.abs_diff(end_s.clamp(asked_s, present_s)) > length / 2 + 10 {
-                    return Err((
-                        "G3",
-                        format!("a hit is admitted in the window until {end_s}"),
-                    ));
-                }
-            }
-            Limit::Window { .. } | Limit::Slots { .. } => {}
-        }
-        Ok(())
+        bound.judge(self.accounts.entry((customer, sharer)).or_default(), answer)
     }
 }
