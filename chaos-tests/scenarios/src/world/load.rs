@@ -5,7 +5,7 @@
 use std::{
     ops::Range,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::{Duration, UNIX_EPOCH},
+    time::{Duration, Instant, UNIX_EPOCH},
 };
 
 use anyhow::{Context as _, Result};
@@ -52,6 +52,8 @@ const RECENT_BINS: Bin = 2_000;
 /// The parts of a worldwide rate by which a current rate may differ from its portion.
 const PACKET_TOLERANCE: f64 = 0.02;
 const REQUEST_TOLERANCE: f64 = 0.04;
+/// Time after which a raised rate of requests is in use: two fillings, the clocks' skew, and [`RECENT_BINS`].
+const RAISED_AFTER: Duration = Duration::from_secs(15);
 /// Time for all regions to reach their portions, also on a busy machine.
 const REACHED_WITHIN: Duration = Duration::from_secs(60);
 
@@ -176,14 +178,19 @@ impl Load {
 
     /// Returns the packets per second that a region has admitted.
     pub(crate) fn packet_rate(&self, region: Region, bins: &Range<Bin>) -> f64 {
-        let counts = self.counts.lock();
-        let all = Vec::from_iter(
-            counts
-                .stage
-                .admitted()
-                .map(|series| series.rate(bins.clone())),
-        );
-        all[self.hosts[region as usize].clone()].iter().sum()
+        self.rate_in(region, self.counts.lock().stage.admitted(), bins)
+    }
+
+    /// Returns the sum of the rates of a region's hosts. `all` has a series for each host of the world.
+    fn rate_in<'a>(
+        &self,
+        region: Region,
+        all: impl Iterator<Item = &'a Series>,
+        bins: &Range<Bin>,
+    ) -> f64 {
+        let hosts = &self.hosts[region as usize];
+        let own = all.skip(hosts.start).take(hosts.len());
+        own.map(|series| series.rate(bins.clone())).sum()
     }
 
     /// Returns the requests per second that a region has admitted under the worldwide rate.
@@ -204,18 +211,13 @@ impl Load {
 
     /// Returns the part of a region's packets that the sender got out. It is below 1 on a busy machine.
     pub(crate) fn pace(&self, region: Region, bins: &Range<Bin>) -> f64 {
-        let counts = self.counts.lock();
-        let all = Vec::from_iter(
-            counts
-                .stage
-                .offered()
-                .map(|series| series.rate(bins.clone())),
-        );
-        all[self.hosts[region as usize].clone()].iter().sum::<f64>() / PACKETS.rate
+        self.rate_in(region, self.counts.lock().stage.offered(), bins) / PACKETS.rate
     }
 
-    /// Waits until each region admits its portion of the packets and of the rate of requests.
-    pub(crate) fn wait_for(&self, portions: Portions) -> Result<()> {
+    /// Waits until each region admits its portion of the packets and of the rate of requests. A busy machine offers too
+    /// little for that, so without `judges_use` a part of each portion is enough after [`RAISED_AFTER`].
+    pub(crate) fn wait_for(&self, portions: Portions, judges_use: bool) -> Result<()> {
+        let begun = Instant::now();
         let parts = |region| {
             let bins = Self::recent();
             (
@@ -226,6 +228,10 @@ impl Load {
         let has_portion = |region: Region| {
             let (packets, requests) = parts(region);
             let portion = region.part(portions);
+            if !judges_use && portion > 0.0 && begun.elapsed() >= RAISED_AFTER {
+                // A slow sender may also need a minute to spend the burst of requests.
+                return requests > 0.0 && packets > 0.0 && packets <= portion + PACKET_TOLERANCE;
+            }
             (packets - portion).abs() <= PACKET_TOLERANCE
                 && (requests - portion).abs() <= REQUEST_TOLERANCE
         };
@@ -264,12 +270,14 @@ impl Load {
 }
 
 fn judge_quota(quota: &Quota, served: &[Range<Bin>]) -> Result<[Finding; 2]> {
-    let booted_ms = millis(UNIX_EPOCH.elapsed()? - clock::boot_time());
-    // The time of the boot is rounded down.
+    // The thread may pause between its readings of the two clocks, so the time of the boot is a range.
+    let before = clock::boot_time();
+    let now = UNIX_EPOCH.elapsed()?;
+    let booted_ms = millis(now - clock::boot_time())..millis(now - before) + 1;
     let times = Vec::from_iter(
         served
             .iter()
-            .map(|bins| booted_ms + bins.start..booted_ms + bins.end + 1),
+            .map(|bins| booted_ms.start + bins.start..booted_ms.end + bins.end),
     );
     let excess = oracle::above_quota(&times, quota.requests, quota.window_seconds * 1_000);
     let name = quota.route;

@@ -4,6 +4,7 @@
 //! Their node files name three different fleets, which share one ZooKeeper server. Only packets between hosts of
 //! different regions are delayed or cut.
 
+pub(crate) mod bars;
 pub(crate) mod bench;
 mod distance;
 pub(crate) mod limits;

@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
 use super::{
@@ -233,19 +233,6 @@ impl World {
         Ok(serde_json::from_str(&output?)?)
     }
 
-    /// Repeats a command until it succeeds.
-    fn repeat(&self, region: Region, words: &str) -> Result<()> {
-        let mut failure = String::new();
-        let what = format!("the success of `weir {words}` in {region}");
-        poll(&what, || {
-            self.run(region, words)
-                .map_err(|error| failure = format!("{error:#}"))
-                .ok()
-        })
-        .map(drop)
-        .context(failure)
-    }
-
     /// Makes a world of the regions with a portion, whose source is `us`.
     pub(crate) fn join(&self, portions: Portions) -> Result<()> {
         self.write_regions(Region::Us, portions)?;
@@ -255,9 +242,28 @@ impl World {
         Ok(())
     }
 
-    /// Waits until `weir status` succeeds in each region with a portion: links work, and documents are current.
+    /// Waits until each region with a portion holds it, and has working links and current documents.
     pub(crate) fn wait_until_settled(&self, portions: Portions) -> Result<()> {
-        Region::members(portions).try_for_each(|region| self.repeat(region, "status"))
+        Region::members(portions).try_for_each(|region| {
+            let mut failure = String::new();
+            poll(&format!("a good status of {region}"), || {
+                self.check_status(region, portions[region as usize])
+                    .map_err(|error| failure = format!("{error:#}"))
+                    .ok()
+            })
+            .context(failure)
+        })
+    }
+
+    fn check_status(&self, region: Region, percent: u32) -> Result<()> {
+        let status: Value = serde_json::from_str(&self.run(region, "status --json")?)?;
+        let regions = &status["regions"];
+        let mut rows = regions.as_array().into_iter().flatten();
+        ensure!(
+            rows.any(|row| row["name"] == region.name() && row["held_portion"] == percent),
+            "{region} does not hold {percent} %: {regions}"
+        );
+        Ok(())
     }
 
     /// Drops all packets between a region and the others, also those on the way. Returns the ticket for [`Self::heal`].

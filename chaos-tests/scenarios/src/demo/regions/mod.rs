@@ -14,7 +14,7 @@ use serde::Serialize;
 use self::screen::Screen;
 use crate::{
     clock,
-    finding::{Finding, MORE, figure},
+    finding::{Finding, figure},
     series::Bin,
     stage::MIN_PACE,
     traffic::probe::Probe,
@@ -22,18 +22,13 @@ use crate::{
         Layout, Load, PORTIONS,
         Region::{self, Ap, Eu, Us},
         World,
+        bars::{self, CURRENT_WITHIN, SPREAD_WITHIN},
         limits::{self, PACKETS},
     },
 };
 
 /// Time for which the traffic is shown in each part.
 const WATCHED: Duration = Duration::from_secs(6);
-/// The least use of a portion, in per cent.
-const MIN_USE: f64 = 98.0;
-/// Time for a ban to hold in all regions.
-const BANNED_WITHIN_MS: f64 = 2_000.0;
-/// Time for a returning region to be current.
-const CURRENT_WITHIN_MS: f64 = 10_000.0;
 
 /// Results of the demonstration.
 #[derive(Serialize)]
@@ -70,30 +65,13 @@ fn perform(world: &mut World, screen: &Screen) -> Result<Figures> {
     let utilisation = rates.iter().sum::<f64>() / PACKETS.rate;
     let cut_off_utilisation = load.packet_rate(Ap, &alone) / (Ap.part(PORTIONS) * PACKETS.rate);
     let timed = [
-        Finding::new(
-            "use of the worldwide budget",
-            100.0 * utilisation,
-            (MIN_USE, MORE),
-            "%",
-        ),
-        Finding::new(
+        bars::utilisation("use of the worldwide budget", utilisation),
+        bars::utilisation(
             "use of its portion while ap was cut off",
-            100.0 * cut_off_utilisation,
-            (MIN_USE, MORE),
-            "%",
+            cut_off_utilisation,
         ),
-        Finding::new(
-            "a ban holds in all regions",
-            ban_ms,
-            (0.0, BANNED_WITHIN_MS),
-            "ms",
-        ),
-        Finding::new(
-            "ap has caught up",
-            catch_up_ms,
-            (0.0, CURRENT_WITHIN_MS),
-            "ms",
-        ),
+        bars::time("a ban holds in all regions", ban_ms, SPREAD_WITHIN),
+        bars::time("ap has caught up", catch_up_ms, CURRENT_WITHIN),
     ];
     let judged = load.pace(Ap, &bins) >= MIN_PACE;
     let mut findings = load.judge()?;
@@ -137,7 +115,7 @@ fn limit(world: &World, screen: &Screen) -> Result<Load> {
     screen.title("3. Each region is offered the whole budget, and admits its portion.")?;
     screen.status(world, Us)?;
     // The bursts pass first.
-    load.wait_for(PORTIONS)?;
+    load.wait_for(PORTIONS, false)?;
     screen.traffic(&load, None, WATCHED)?;
     Ok(load)
 }

@@ -17,6 +17,7 @@ use crate::{
     world::{
         Load, PORTIONS, Portions,
         Region::{self, Ap, Eu, Us},
+        bars::CURRENT_WITHIN,
         limits,
     },
 };
@@ -25,8 +26,6 @@ use crate::{
 const LONG_CUT: Duration = Duration::from_secs(60);
 /// Length of the cut in the short scenario. It has more than 50 requests of each region, so one less is within 2 %.
 const SHORT_CUT: Duration = Duration::from_secs(12);
-/// Time for a returning region to be current.
-const CURRENT_WITHIN: Duration = Duration::from_secs(10);
 /// Length of a trial. It outlasts the timeouts of the links.
 const TRIAL: Duration = Duration::from_secs(12);
 

@@ -1,8 +1,9 @@
 //! Changes of the regions file while links fail.
 
-use std::{fs, time::Duration};
+use std::{fs, path::Path, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
+use serde_json::Value;
 use weir_reference::rng::Rng;
 
 use super::run::{Run, hold};
@@ -82,13 +83,21 @@ pub(super) fn change_and_cut(
     world.write_regions(Us, portions)?;
     let [(_, state), _] = world.fleet.programs_of(world.hosts(Us).start)?;
     let record = state.join("world.json");
-    let before = fs::read(&record)?;
+    let before = saved_serial(&record)?;
     let log = world.fleet.directory().join("apply.log");
     let command = Server::start(&mut world.weir(Us, "apply regions.toml")?, &log)?;
     clock::wait_for("a new record at the source", STORED_WITHIN, || {
-        fs::read(&record).ok().filter(|now| *now != before)
+        saved_serial(&record).ok().filter(|now| *now > before)
     })
     .with_context(|| fs::read_to_string(&log).unwrap_or_default())?;
     hold(clock::this_bin(), delay)?;
     Ok((world.cut(region)?, command))
+}
+
+/// Returns the number of the record in a `world.json`. That file also changes with each confirmation and document.
+fn saved_serial(file: &Path) -> Result<u64> {
+    let saved: Value = serde_json::from_slice(&fs::read(file)?)?;
+    saved["world"]["state"]["news"]["record"]["serial"]
+        .as_u64()
+        .with_context(|| format!("no record in {}", file.display()))
 }

@@ -6,20 +6,17 @@ use anyhow::{Context as _, Result};
 
 use crate::{
     clock,
-    finding::{Finding, MORE},
+    finding::Finding,
     progress,
     scenario::{Options, Report, Scenario},
     series::Bin,
     stage::MIN_PACE,
     traffic::probe::Probe,
     world::{
-        Layout, Load, PORTIONS, Portions, Region, World,
+        Layout, Load, PORTIONS, Portions, Region, World, bars,
         limits::{self, PACKETS, REQUESTS},
     },
 };
-
-/// The least use of a portion, in per cent.
-const MIN_USE: f64 = 98.0;
 
 /// A scenario's world, and the function that disturbs it.
 #[derive(Clone, Copy)]
@@ -129,7 +126,7 @@ impl Run<'_> {
     pub(super) fn settle(&self, portions: Portions) -> Result<()> {
         progress::step("settling", || {
             self.world.wait_until_settled(portions)?;
-            self.load.wait_for(portions)
+            self.load.wait_for(portions, self.options.judges_times)
         })
         .with_context(|| format!("the world does not settle with {portions:?}"))
     }
@@ -137,12 +134,7 @@ impl Run<'_> {
     /// Judges the time that has passed since a bin.
     pub(super) fn judge_time(&mut self, what: &str, begun: Bin, most: Duration) {
         let time = (clock::this_bin() - begun) as f64;
-        self.findings.push(Finding::new(
-            what,
-            time,
-            (0.0, most.as_millis() as f64),
-            "ms",
-        ));
+        self.findings.push(bars::time(what, time, most));
     }
 
     /// Judges a region's use of its portions of the packets and of the rate of requests.
@@ -155,7 +147,7 @@ impl Run<'_> {
             let what = format!("{region}: use of its portion of the {kind}");
             self.findings.push(Finding {
                 judged: self.is_calm(region, bins),
-                ..Finding::new(what, 100.0 * used, (MIN_USE, MORE), "%")
+                ..bars::utilisation(what, used)
             });
         }
     }

@@ -13,6 +13,7 @@ use crate::{
     world::{
         Region::{self, Ap, Eu, Us},
         World,
+        bars::{self, CURRENT_WITHIN},
     },
 };
 
@@ -22,8 +23,6 @@ const ENTRIES: u32 = 10_000;
 const FIRST_ADDRESS: Ipv4Addr = Ipv4Addr::new(198, 19, 64, 0);
 /// Distance between the entries that are tried on every host.
 const SAMPLE_STEP: usize = 500;
-/// Time for the region to be current.
-const CURRENT_WITHIN_MS: f64 = 10_000.0;
 
 /// Measures from the end of the cut until every host enforces a sample, and `ap` has listed all entries.
 pub(super) fn measure(world: &mut World) -> Result<[Finding; 3]> {
@@ -53,12 +52,7 @@ pub(super) fn measure(world: &mut World) -> Result<[Finding; 3]> {
     let healed = Instant::now();
     let row = |what: &str| {
         let time = healed.elapsed().as_secs_f64() * 1e3;
-        Finding::new(
-            format!("return: {what}"),
-            time,
-            (0.0, CURRENT_WITHIN_MS),
-            "ms",
-        )
+        bars::time(format!("return: {what}"), time, CURRENT_WITHIN)
     };
     progress::step("return", || {
         for probe in &probes {

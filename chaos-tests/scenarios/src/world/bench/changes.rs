@@ -13,11 +13,12 @@ use crate::{
     finding::Finding,
     progress,
     traffic::probe::Probe,
-    world::{Region, World, limits},
+    world::{
+        Region, World,
+        bars::{self, SPREAD_WITHIN},
+        limits,
+    },
 };
-
-/// Time for a change to hold in all regions.
-const SPREAD_WITHIN_MS: f64 = 2_000.0;
 
 /// Makes the change with this number, and returns its time.
 type Change = fn(&World, u8) -> Result<Duration>;
@@ -38,7 +39,7 @@ pub(super) fn measure(world: &World, events: u8) -> Result<Vec<Finding>> {
         let times = progress::step(kind, || (0..events).map(time_ms).collect())?;
         for (name, time) in ["median", "p99"].into_iter().zip(median_and_p99(times)) {
             let what = format!("{kind} in all regions, {name}");
-            rows.push(Finding::new(what, time, (0.0, SPREAD_WITHIN_MS), "ms"));
+            rows.push(bars::time(what, time, SPREAD_WITHIN));
         }
     }
     Ok(rows)
