@@ -7,7 +7,7 @@ use weir_proto::admin::v1;
 use super::{
     ask, ask_requests,
     changed::{Changed, subject_of},
-    history,
+    history, world,
 };
 use crate::{
     author::author,
@@ -36,6 +36,13 @@ pub(super) fn run(cli: &Cli, arguments: &Confirm) -> anyhow::Result<ExitCode> {
     if let Some(trial) = other_trial(cli, document) {
         eprintln!("weir: that was {}; {trial}", document.title());
     }
+    if cli.region.is_some() && world::is_on_trial_at_source(cli, subject_of(document)) {
+        eprintln!(
+            "weir: warning: the source's revision is still on trial; this region follows its rollback, unless \
+             `weir confirm --document {}` keeps it there",
+            option_of(document)
+        );
+    }
     Changed::new(cli, Some(subject_of(document))).finish(|_| Confirmed { version })
 }
 
@@ -50,15 +57,24 @@ fn with_other_trial(cli: &Cli, document: Document, error: anyhow::Error) -> anyh
 
 /// Describes the change that waits in the other document, if there is one.
 fn other_trial(cli: &Cli, document: Document) -> Option<String> {
-    let (other, option) = match document {
-        Document::Packets => (Document::Requests, "requests"),
-        Document::Requests => (Document::Packets, "packets"),
+    let other = match document {
+        Document::Packets => Document::Requests,
+        Document::Requests => Document::Packets,
     };
     let latest = history::latest(cli, other)?;
-    Some(cli.hint(&format!(
-"revision {} of {} will be rolled back in {} unless `weir confirm --document {option}` keeps it",
+    let text = format!(
+        "revision {} of {} will be rolled back in {} unless `weir confirm --document {}` keeps it",
         latest.version,
         other.title(),
-        span(latest.confirm_within_ms?)
-)))
+        span(latest.confirm_within_ms?),
+        option_of(other)
+    );
+    Some(cli.hint(&text))
+}
+
+const fn option_of(document: Document) -> &'static str {
+    match document {
+        Document::Packets => "packets",
+        Document::Requests => "requests",
+    }
 }

@@ -170,6 +170,15 @@ fn check_revisions(world: &World) {
     at_eu("status", "").expect(1, &["region eu: ", "are those of eu"]);
     at_eu("diff -", "30k").expect(0, &["no limit changes"]);
     at_eu("apply - --expected-version 1 --confirm-within 1h", "33k").expect(0, &["revision 2 is"]);
+    wait_until("a copied trial is confirmed at the source", || {
+        weir(world, "us", "status --region ap")
+            .output
+            .contains("unless `weir confirm` keeps it")
+    });
+    at_eu("confirm --region ap", "").expect(
+        0,
+        &["unless `weir confirm --document packets` keeps it there"],
+    );
     at_eu("confirm 2", "").text();
     at_eu("rollback 1", "").expect(0, &["revision 3 is"]);
     let history = at_eu("history --json", "").json();
@@ -332,7 +341,7 @@ fn worldwide_limits_are_summed_and_reset_in_all_regions() {
             .get("world")
             .is_none()
     );
-    at_eu("limits reset all acme --region us").expect(0, &["only the part of one region"]);
+    at_eu("limits reset all acme --region us").expect(0, &["only the part of the region us"]);
     assert_eq!(used(), 6);
 
     cut(&world, "ap", "eu");

@@ -172,6 +172,9 @@ fn portions_change_and_a_region_leaves() {
     wait_until("the removed region has no portion", || {
         held(&world, "ap") == Some(0)
     });
+    world
+        .apply("ap", &limits(7_000), &[])
+        .expect(0, &["the change reaches no other region"]);
     world.apply("ap", &pair, &[]).fails_with("--force");
     world
         .apply("ap", &pair, &["--force"])
@@ -180,7 +183,9 @@ fn portions_change_and_a_region_leaves() {
 
     world.apply("us", &shifted, &[]).expect(0, &["ap is added"]);
     assert_eq!(held(&world, "ap"), None);
-    world.apply("ap", &shifted, &[]).expect(0, &["next window"]);
+    world
+        .apply("ap", &shifted, &["--force"])
+        .expect(0, &["next window"]);
     world.wait_until_settled();
 }
 

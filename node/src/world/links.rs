@@ -242,8 +242,8 @@ fn check_identity(
     Err(match region.fleet {
         None => LinkError::NotJoined,
         Some(fleet) => LinkError::Refused(format!(
-            "the fleet {name} at {address} is outside this world, expected the fleet {fleet}; if that one is gone for good, \
-             apply the regions file with `--powered-off {name}`"
+            "the fleet {name} at {address} has left this world, or is another than the expected {fleet}; if the region \
+             is gone for good, apply a regions file with `--powered-off {name}`, which may also leave it out"
         )),
     })
 }

@@ -55,7 +55,7 @@ async fn hand_over(cli: &Cli, request: ApplyRegionsRequest) -> anyhow::Result<Ex
         Ok(reply) => reply.into_inner(),
         Err(status) if status.code() == Code::Unimplemented => {
             bail!(
-                "the daemon is too old for regions, or a gate without a fleet; all hosts need Weir 0.6.0 or later"
+                "this daemon is too old for regions, or it is a gate without a fleet; all hosts need Weir 0.6.0 or later"
             )
         }
         Err(status) => bail!(ClientError::from(status)),

@@ -106,7 +106,10 @@ pub(in crate::command) fn note_on_packet_limits<'a>(
 pub(in crate::command) fn note_on_request_limits(gates: &Figures) -> String {
     let limits = gates.limits.iter();
     let portions = limits.filter_map(|(name, limit)| Some((name, limit.portion?)));
-    note(portions, "and ALLOWS shows the whole")
+    note(
+        portions,
+        "or of a quota what it had when the window began; ALLOWS shows the whole",
+    )
 }
 
 fn note<'a>(portions: impl Iterator<Item = (&'a String, u32)>, shown: &str) -> String {

@@ -14,7 +14,10 @@ mod sums;
 use std::time::Duration;
 
 use tonic::Response;
-use weir_proto::regions::MISSING_SOURCE_KEY;
+use weir_proto::regions::{
+    MISSING_SOURCE_KEY,
+    v1::{Subject, latest_reply},
+};
 
 pub(super) use self::{
     apply::apply,
@@ -25,6 +28,8 @@ pub(super) use self::{
     reset::reset_elsewhere,
     spread::Spread,
 };
+use super::with_runtime;
+use crate::{cli::Cli, client};
 
 /// Time limit for the reply of a region whose link is up. Then the command goes on without it.
 const REGION_TIMEOUT: Duration = Duration::from_secs(8);
@@ -40,4 +45,13 @@ pub(super) fn warn_of_missing_source<T>(reply: &Response<T>) {
             "weir: warning: the source {source} is unreachable; this region's copy may lack its latest changes"
         );
     }
+}
+
+/// Returns true if the source responds, and has a document on trial.
+pub(super) fn is_on_trial_at_source(cli: &Cli, subject: Subject) -> bool {
+    let latest = with_runtime(async {
+        let channel = client::channel(cli, REGION_TIMEOUT).await?.in_region(None);
+        Ok(spread::latest_edition(&channel, subject).await?)
+    });
+    matches!(latest, Ok(Some(latest_reply::Result::Edition(edition))) if edition.is_on_trial)
 }

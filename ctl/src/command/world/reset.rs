@@ -31,10 +31,23 @@ pub(in crate::command) fn reset_elsewhere(
         object_on(channel, question.clone())
     });
     let Some(replies) = replies.context("the key was reset only in this region")? else {
-        eprintln!(
-            "weir: warning: the limit is worldwide, and only the part of one region was reset"
-        );
-        return Ok(print(cli, own));
+        let region = cli
+            .region
+            .as_ref()
+            .map_or("this region".to_owned(), |name| {
+                format!("the region {name}")
+            });
+        let text = format!("the limit is worldwide, and only the part of {region} was reset");
+        if cli.json {
+            eprintln!("weir: warning: {text}");
+        }
+        return Ok(print(
+            cli,
+            &GateReply {
+                text,
+                ..own.clone()
+            },
+        ));
     };
     if cli.json {
         let regions = replies

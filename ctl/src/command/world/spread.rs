@@ -65,6 +65,9 @@ impl Spread {
         let start = Instant::now();
         let mut spread = Self::default();
         let Some(latest) = latest_edition(channel, subject).await? else {
+            eprintln!(
+                "weir: warning: this region was removed from its world, so the change reaches no other region"
+            );
             return Ok(spread);
         };
         loop {
@@ -200,8 +203,8 @@ impl Spread {
     }
 }
 
-/// Returns the source's edition of a subject; `None` outside a world.
-async fn latest_edition(
+/// Returns the source's edition of a subject; `None` unless the fleet is a member of a world.
+pub(super) async fn latest_edition(
     channel: &Channel,
     subject: Subject,
 ) -> Result<Option<latest_reply::Result>, ClientError> {

@@ -141,7 +141,7 @@ impl Sent {
     ) -> Result<Vec<v1::BanShard>, Status> {
         if copy.freshness != Freshness::Current || copy.unreadable > 0 {
             return Err(Status::unavailable(
-                "its node cannot read all of them from ZooKeeper",
+                "its node has just started, or cannot read all of them from ZooKeeper",
             ));
         }
         let seen = std::mem::replace(&mut self.seen, copy.shards().to_vec());

@@ -68,7 +68,7 @@ impl Application<'_> {
         });
         warnings.extend(join_names(silent.map(|(region, _)| region)).map(|regions| {
             format!(
-                "a new world begins, without a response from {regions}. If this fleet is to replace the source of an existing \
+                "a new world begins, without a link to {regions}. If this fleet is to replace the source of an existing \
                  one, apply the file again with `--powered-off {name}`"
             )
         }));

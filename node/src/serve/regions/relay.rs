@@ -88,9 +88,7 @@ impl Service<http::Request<Body>> for Relay {
                 .await
                 .unwrap_or_else(Status::into_http);
             // By this `weir` finds out that it has to wait for other regions after a change.
-            let region = relay
-                .world
-                .filter(|world| world.stored().source().is_some());
+            let region = relay.world.filter(|world| world.stored().state.is_some());
             if let Some(name) = region.and_then(|world| world.name().parse().ok()) {
                 response.headers_mut().insert(REGION_KEY, name);
             }
