@@ -31,7 +31,7 @@ pub(crate) use self::{
     tail::Tail,
     usage::{Division, Month, Usage},
 };
-use crate::{address::Address, client::Responder, hints, source::Source};
+use crate::{address::Address, hints, responder::Responder, source::Source};
 
 /// The shortest interval of a live view. Hosts do not count more often.
 pub(crate) const MIN_INTERVAL: Duration = Duration::from_millis(100);

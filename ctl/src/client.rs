@@ -26,10 +26,11 @@ use weir_proto::{
 };
 use weir_tls::{Credentials, Expected, Security, TlsError, TlsFiles, explain};
 
-pub(crate) use self::channel::{Channel, Responder};
+pub(crate) use self::channel::Channel;
 use crate::{
     address::Address,
     cli::{Certificates, Cli},
+    responder::Responder,
 };
 
 /// Time limit for a connection.

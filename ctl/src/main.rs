@@ -16,6 +16,7 @@ mod log_time;
 mod number;
 mod records_file;
 mod replay;
+mod responder;
 mod sheet;
 mod source;
 mod table;

@@ -1,12 +1,6 @@
 //! A connection whose calls can run in another region.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    task::{Context, Poll},
-};
+use std::task::{Context, Poll};
 
 use tonic::{
     Code, Status,
@@ -19,20 +13,9 @@ use tonic::{
 };
 use weir_proto::regions::{REGION_KEY, REGIONAL_PATH};
 
+use crate::responder::Responder;
+
 const WITHOUT_REGIONS: &str = "--region needs a node of Weir 0.6.0 or later, but this is an older one, or a gate without a fleet";
-
-/// The server of one command, as the responses on all its connections have shown it.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Responder {
-    is_in_world: Arc<AtomicBool>,
-}
-
-impl Responder {
-    /// Returns true if a node of a world has responded.
-    pub(crate) fn is_in_world(&self) -> bool {
-        self.is_in_world.load(Ordering::Relaxed)
-    }
-}
 
 /// A connection to a node or a gate, with the region for its calls.
 #[derive(Clone, Debug)]
@@ -94,7 +77,7 @@ impl Service<Request<Body>> for Channel {
         Box::pin(async move {
             let response = response?.await?;
             if response.headers().contains_key(REGION_KEY) {
-                responder.is_in_world.store(true, Ordering::Relaxed);
+                responder.note_world();
             } else if names_region
                 && Status::from_header_map(response.headers())
                     .is_some_and(|status| status.code() == Code::Unimplemented)
