@@ -198,7 +198,7 @@ impl Daemon {
             otel.status_code = Empty,
             otel.status_description = Empty,
         );
-        tokio::spawn(async move {
+        self.packet_portion.spawn_change(async move {
             if let Err(status) = check_lists(lists, node).await {
                 let _ = reply_to.send(Reply::Refused(status));
                 return;

@@ -76,7 +76,7 @@ impl Daemon {
         let readers = self.coordination.fleet().map_or(&[][..], Fleet::live);
         let readers = readers.to_vec();
         let is_on_trial = self.trial().is_some();
-        tokio::spawn(async move {
+        self.packet_portion.spawn_change(async move {
             let rolled_back =
                 roll_back(&zookeeper, (&in_force, &readers), request, is_on_trial).await;
             let _ = reply_to.send(match rolled_back {

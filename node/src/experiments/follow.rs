@@ -141,7 +141,7 @@ pub(super) async fn settled(store: &RequestsStore) -> Result<InForce, PolicyErro
         let in_force = store.in_force().await?;
         let ((ends, limits), in_force) =
             in_background(move || (plan(records, &in_force), in_force)).await;
-        if ends.is_empty() && limits.is_none() {
+        if ends.is_empty() && limits.is_none() && !in_force.has_next_limits {
             return Ok(in_force);
         }
         sleep(RETRY_PAUSE).await;

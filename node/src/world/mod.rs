@@ -37,6 +37,10 @@ pub(crate) struct Surroundings {
     /// The revision of a portion that all hosts and gates enforce, or what they still lack. Only the leader of a region
     /// that lowers its portion has it.
     pub(crate) enforced: Option<Result<u64, String>>,
+    /// The per cent that the packet limits in force have, if this is a region and some are worldwide.
+    pub(crate) packet_percent: Option<u32>,
+    /// True while the packet limits are on trial.
+    pub(crate) is_on_trial: bool,
 }
 
 /// The handle that all parts of a node share.

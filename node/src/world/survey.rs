@@ -24,6 +24,7 @@ impl World {
     pub(crate) fn condition(&self, state: &RegionState) -> Option<v1::Condition> {
         self.is_leader().then(|| {
             let mut problems = Vec::from_iter(self.problem_of_portion(state));
+            problems.extend(self.problem_of_raise(state));
             problems.extend(self.0.problems.borrow().values().cloned());
             v1::Condition {
                 held_percent: state.portion().places.percent(),
@@ -63,6 +64,18 @@ impl World {
                 held.percent()
             )
         })
+    }
+
+    /// Returns the problem of packet limits that lack a raised portion.
+    fn problem_of_raise(&self, state: &RegionState) -> Option<String> {
+        let surroundings = self.surroundings();
+        let percent = surroundings.packet_percent?;
+        let end = match surroundings.is_on_trial {
+            true => "their trial ends",
+            false => "their next revision is in force",
+        };
+        (percent < state.portion().places.percent())
+            .then(|| format!("its packet limits keep {percent} % until {end}"))
     }
 
     /// Returns all regions. The leader has recent results; another node first tries to reach each.

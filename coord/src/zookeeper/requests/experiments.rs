@@ -83,6 +83,8 @@ pub struct InForce {
     pub limits: String,
     /// The version of the limits that waits to be confirmed.
     pub limits_on_trial: Option<PolicyVersion>,
+    /// True if a later version of the limits is stored, and about to become active.
+    pub has_next_limits: bool,
     /// The requests document.
     pub requests: StoredRequests,
 }
@@ -100,7 +102,8 @@ impl RequestsStore {
     ///
     /// If they cannot be read.
     pub async fn in_force(&self) -> Result<InForce, PolicyError> {
-        let limits_version = policy::current(&mut self.access()).await?.0.version;
+        let (active, _) = policy::current(&mut self.access()).await?;
+        let limits_version = active.version;
         let limits = match limits_version {
             PolicyVersion(0) => NO_LIMITS.to_owned(),
             version => {
@@ -114,6 +117,7 @@ impl RequestsStore {
             limits_version,
             limits,
             limits_on_trial: trial.map(|(trial, _)| trial.version),
+            has_next_limits: active.next.is_some(),
             requests: self.document(self.state().await?.version).await?,
         })
     }

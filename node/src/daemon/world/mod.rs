@@ -44,6 +44,10 @@ impl Daemon {
             clock: fleet.clock(self.clock.steady()),
             enforced: lowering
                 .map(|state| packets.and(requests).map(|()| state.portion().revision)),
+            packet_percent: stored
+                .portion()
+                .and_then(|_| self.view().policy().portion_percent()),
+            is_on_trial: fleet.trial().is_some(),
         };
         world.tick(is_leader, surroundings);
     }

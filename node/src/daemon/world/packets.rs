@@ -2,7 +2,7 @@
 //!
 //! No other version can follow during a trial, so a changed portion waits for its end.
 
-use std::{mem, time::Duration};
+use std::{mem, sync::Arc, time::Duration};
 
 use tokio::{
     sync::oneshot::{self, error::TryRecvError},
@@ -49,9 +49,23 @@ pub(in crate::daemon) struct PacketPortion {
     finished: Option<(Situation, Stamped, Instant)>,
     /// Changes of operators, which would conflict with the running attempt. Beyond [`COMMANDS_MAX`] they do not wait.
     deferred: Vec<DaemonRequest>,
+    /// Each change that is under way holds a clone.
+    changes: Arc<()>,
 }
 
 impl PacketPortion {
+    /// Runs an operator's change. No attempt starts meanwhile, since it would replace the version that the change expects.
+    pub(in crate::daemon) fn spawn_change(
+        &self,
+        change: impl Future<Output = ()> + Send + 'static,
+    ) {
+        let under_way = Arc::clone(&self.changes);
+        tokio::spawn(async move {
+            change.await;
+            drop(under_way);
+        });
+    }
+
     /// Returns a request, unless it has to wait for the running attempt.
     pub(in crate::daemon) fn defer(&mut self, request: DaemonRequest) -> Option<DaemonRequest> {
         let is_change = matches!(
@@ -87,7 +101,8 @@ impl PacketPortion {
         let is_due = finished.is_none_or(|(_, stamped, at)| {
             !situation.is_settled(stamped) && at.elapsed() >= RETRY_PAUSE
         });
-        if is_due && self.running.is_none() {
+        let is_idle = self.running.is_none() && Arc::strong_count(&self.changes) == 1;
+        if is_due && is_idle {
             let (mut sender, result) = oneshot::channel();
             let attempt = restamp(zookeeper.clone(), situation.version);
             // The attempt has a handle, which must not keep the session open after the daemon.
