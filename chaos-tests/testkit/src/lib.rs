@@ -45,7 +45,9 @@ pub use rerun::{is_own_process, rerun_in_own_process};
 pub use schema::Schema;
 pub use server::{Options, ZooKeeperServer, free_port};
 pub use shop::Shop;
-pub use wait::{DEADLINE, until, until_within, wait_until, wait_within};
+pub use wait::{
+    DEADLINE, avoid_midnight, avoid_midnight_at, until, until_within, wait_until, wait_within,
+};
 pub use world::World;
 pub use znodes::{Registration, Znodes};
 

@@ -2,7 +2,7 @@
 
 use std::{
     thread,
-    time::{Duration, Instant},
+    time::{Duration, Instant, UNIX_EPOCH},
 };
 
 /// Time after which a condition counts as failed, also on a busy machine.
@@ -37,6 +37,22 @@ pub async fn until_within(limit: Duration, what: &str, mut holds: impl AsyncFnMu
     while !holds().await {
         assert_in_time(what, begun, limit);
         tokio::time::sleep(POLL).await;
+    }
+}
+
+/// Waits for the next day if quotas in UTC would begin anew during a test.
+pub fn avoid_midnight() {
+    avoid_midnight_at(Duration::ZERO);
+}
+
+/// Does the same for a time zone that is this far ahead of UTC.
+pub fn avoid_midnight_at(offset: Duration) {
+    const DAY_SECONDS: u64 = 86_400;
+    const MARGIN: Duration = Duration::from_mins(4);
+    let now = UNIX_EPOCH.elapsed().expect("a time after 1970") + offset;
+    let left = Duration::from_secs(DAY_SECONDS - now.as_secs() % DAY_SECONDS);
+    if left < MARGIN {
+        thread::sleep(left);
     }
 }
 

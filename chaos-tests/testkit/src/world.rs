@@ -10,8 +10,8 @@ use tempfile::TempDir;
 use uuid::Uuid;
 
 use crate::{
-    Gate, GateLauncher, Node, Options, Ran, ZooKeeperServer, program, room::Room, uplinks::Uplinks,
-    wait_until,
+    Gate, GateLauncher, Node, Options, Ran, Znodes, ZooKeeperServer, program, room::Room,
+    uplinks::Uplinks, wait_until,
 };
 
 /// Fleets without interfaces that share one ZooKeeper server and one CA. All end when this is dropped.
@@ -219,6 +219,30 @@ impl World {
         self.uplinks.heal(region);
     }
 
+    /// Returns the znodes of a region.
+    #[must_use]
+    pub fn znodes(&self, region: &str) -> Znodes {
+        Znodes::below(&self.regions[region].servers, &format!("/weir/{region}"))
+    }
+
+    /// Lets the time of a trial of packet limits run out in one region.
+    pub fn expire_trial(&self, region: &str) {
+        const TRIAL: &str = "/policy/current/trial";
+        let znodes = self.znodes(region);
+        let mut trial: Value =
+            serde_json::from_slice(&znodes.read(TRIAL).expect("a trial")).expect("JSON");
+        trial["left_ms"] = 0.into();
+        znodes.write(TRIAL, trial.to_string().as_bytes());
+    }
+
+    /// Waits until `weir status` prints this text in a region.
+    #[track_caller]
+    pub fn wait_for_status(&self, region: &str, text: &str) {
+        wait_until(&format!("the status in {region} has {text:?}"), || {
+            self.weir(region, &["status"]).printed().contains(text)
+        });
+    }
+
     /// Returns a region's state in the world, as its first node has saved it; `null` if it has none.
     #[must_use]
     pub fn saved_state(&self, region: &str) -> Value {
@@ -244,9 +268,17 @@ impl World {
                         && state["portion"]["places"] == region["places"]
                         && state["is_lowering"] == false
                         && self.regions_up(name) == regions.len()
+                        // All saved copies may lag behind the last change.
+                        && self.stored_record(name) == newest
                 })
             })
         });
+    }
+
+    fn stored_record(&self, region: &str) -> Value {
+        let stored = self.znodes(region).read("/world").unwrap_or_default();
+        serde_json::from_slice::<Value>(&stored).unwrap_or_default()["state"]["news"]["record"]
+            .take()
     }
 
     fn regions_up(&self, region: &str) -> usize {

@@ -9,7 +9,7 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use weir_testkit::{Ran, World, Znodes, program, wait_until};
+use weir_testkit::{Ran, World, program, wait_until};
 
 use crate::requests::support::{
     Answers as _, add_key, document, gate_beside, service, weir, with_file,
@@ -19,13 +19,6 @@ const LOST: &str = "make another region the source";
 
 fn run(world: &World, region: &str, words: &str) -> Ran {
     weir(world.node(region), words)
-}
-
-fn znodes(world: &World, region: &str) -> Znodes {
-    Znodes::below(
-        &world.zookeeper.connect_string(),
-        &format!("/weir/{region}"),
-    )
 }
 
 fn limits(rate: u32) -> String {
@@ -70,13 +63,6 @@ fn records(world: &World, region: &str) -> String {
             .output
         })
         .concat()
-}
-
-#[track_caller]
-fn wait_for_status(world: &World, region: &str, text: &str) {
-    wait_until(&format!("the status in {region} has {text:?}"), || {
-        run(world, region, "status").printed().contains(text)
-    });
 }
 
 #[track_caller]
@@ -139,7 +125,7 @@ fn keys_and_overrides_reach_a_gate_also_after_a_cut(world: &World) {
     );
     let added = run(world, "us", "key add partners late");
     added.expect(1, &["eu      current", "ap      unreachable"]);
-    wait_for_status(world, "us", "2 behind");
+    world.wait_for_status("us", "2 behind");
     wait_for_gauge(world, "ap", 0);
     world.heal("ap");
     gate.answers("/closed", added.output.trim(), "200 late");
@@ -187,17 +173,12 @@ fn trials_run_in_each_region(world: &World) {
         .apply("us", &limits(3), &["--confirm-within", "1h"])
         .text();
     world.cut("ap");
-    // The time runs out in this region only.
-    let ap = znodes(world, "ap");
-    let mut trial: Value =
-        serde_json::from_slice(&ap.read("/policy/current/trial").unwrap()).unwrap();
-    trial["left_ms"] = 0.into();
-    ap.write("/policy/current/trial", trial.to_string().as_bytes());
+    world.expire_trial("ap");
     wait_until("the file is undone", || has(world, "ap", &limits(1)));
     world.heal("ap");
     world.wait_until_settled();
     add_key(world.node("us"), "linked");
-    wait_for_status(world, "us", "trial undone");
+    world.wait_for_status("us", "trial undone");
     run(world, "us", "confirm").text();
     assert!(has(world, "ap", &limits(3)));
 }
@@ -209,7 +190,7 @@ fn a_regional_file_stays_until_the_next_version(world: &mut World) {
             .text()
             .contains("REGION")
     );
-    wait_for_status(world, "us", "own file");
+    world.wait_for_status("us", "own file");
     let revision = latest(world, "us", "packets")["version"].take();
     world
         .apply(
@@ -220,7 +201,7 @@ fn a_regional_file_stays_until_the_next_version(world: &mut World) {
         .text();
     world.wait_until_settled();
     assert_ne!(latest(world, "us", "packets")["version"], revision);
-    znodes(world, "eu").delete(&["/world"]);
+    world.znodes("eu").delete(&["/world"]);
     world.node_mut("eu").stop();
     world.node_mut("eu").restart();
     world.wait_until_settled();
@@ -246,7 +227,7 @@ fn a_member_that_is_too_old_is_named(world: &World) {
     const ID: &str = "00000000-0000-0000-0000-000000000009";
     let record = json!({"node": ID, "name": "ap-old", "address": "", "version": "0.0.9", "weight": 1, "boot_id": "", "reads": 1});
     let path = format!("/live/{ID}");
-    let ap = znodes(world, "ap");
+    let ap = world.znodes("ap");
     ap.create(&[(&path, record.to_string())]);
     world.apply("us", &requests("5"), &[]).expect(
         1,
@@ -262,7 +243,7 @@ fn a_member_that_is_too_old_is_named(world: &World) {
 fn a_source_that_has_lost_data_empties_no_other_region() {
     const DATA: [&str; 3] = ["/requests", "/api-keys", "/customers"];
     let mut world = World::start();
-    let us = znodes(&world, "us");
+    let us = world.znodes("us");
     let older_record = us.read("/world").unwrap();
     world.apply("us", &requests("first"), &[]).text();
     add_key(world.node("us"), "acme");
@@ -295,7 +276,7 @@ fn a_source_that_has_lost_data_empties_no_other_region() {
             world.weir("us", &["restore", &backup]).expect(0, &[LOST]);
         }
         run(&world, "us", "key add partners anew").fails_with(LOST);
-        wait_for_status(&world, "eu", "lost changes of the API keys");
+        world.wait_for_status("eu", "lost changes of the API keys");
         assert_eq!(records(&world, "eu"), kept);
         assert!(has(&world, "eu", &requests("second")));
     }
@@ -307,12 +288,13 @@ fn a_source_that_has_lost_data_empties_no_other_region() {
         records(&world, "eu") == restored
     });
     wait_for_gauge(&world, "eu", 1);
+    wait_for_gauge(&world, "ap", 1);
 
     // An older table of overrides counts within a fleet, but not in the world.
     for shard in us.children("/customers") {
         us.delete(&[&format!("/customers/{shard}")]);
     }
-    wait_for_status(&world, "eu", "lost changes of the overrides");
+    world.wait_for_status("eu", "lost changes of the overrides");
     world
         .apply("eu", &world.file("eu", &World::PORTIONS), &["--force"])
         .text();

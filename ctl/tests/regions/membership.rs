@@ -2,7 +2,7 @@
 
 use std::{fs, os::unix::fs::PermissionsExt as _};
 
-use weir_testkit::{Node, Ran, World, Znodes, wait_until};
+use weir_testkit::{Node, Ran, World, wait_until};
 
 fn limits(rate: u32) -> String {
     format!(
@@ -18,12 +18,6 @@ fn held(world: &World, region: &str) -> Option<u32> {
             .unwrap()
             .count_ones(),
     )
-}
-
-fn wait_for_status(world: &World, region: &str, text: &str) {
-    wait_until(&format!("the status in {region} has {text:?}"), || {
-        world.weir(region, &["status"]).printed().contains(text)
-    });
 }
 
 #[test]
@@ -62,8 +56,8 @@ fn a_fleet_joins_only_by_its_own_operator() {
     world
         .apply("us", &file, &[])
         .expect(0, &["us becomes the source of the world, with 40 %"]);
-    wait_for_status(&world, "us", "not joined");
-    wait_for_status(&world, "us", "belongs to eu of another world");
+    world.wait_for_status("us", "not joined");
+    world.wait_for_status("us", "belongs to eu of another world");
     world.apply("us", &limits(8_000), &[]).text();
     check_other_authority(&world, plain, &file.replace("\"ap\"", "\"test\""));
     assert_eq!(held(&world, "ap"), None);
@@ -88,7 +82,7 @@ fn a_fleet_joins_only_by_its_own_operator() {
         &world.node("eu").grpc.to_string(),
     );
     world.apply("us", &wrong, &[]);
-    wait_for_status(&world, "us", "belongs to eu, expected ap");
+    world.wait_for_status("us", "belongs to eu, expected ap");
     let direct = file.replace(
         &world.address("ap").to_string(),
         &world.node("ap").grpc.to_string(),
@@ -101,7 +95,8 @@ fn a_fleet_joins_only_by_its_own_operator() {
     world.weir("ap", &["backup", &backup]).text();
     let _original = world.rebuild("ap");
     world.weir("ap", &["restore", &backup]).text();
-    wait_for_status(&world, "ap", "no portion until us, eu have reached it");
+    world.wait_for_status("ap", "no portion until us, eu have reached it");
+    wait_until("the record is saved", || held(&world, "ap").is_some());
     assert_eq!(held(&world, "ap"), Some(0));
 }
 
@@ -150,7 +145,7 @@ fn portions_change_and_a_region_leaves() {
     world.wait_until_settled();
     assert_eq!([held(&world, "us"), held(&world, "ap")], [20, 45].map(Some));
 
-    let znodes = Znodes::below(&world.zookeeper.connect_string(), "/weir/ap");
+    let znodes = world.znodes("ap");
     world.node_mut("ap").kill();
     znodes.delete(&["/world"]);
     world.node_mut("ap").restart();
@@ -198,9 +193,12 @@ fn lost_regions_are_replaced_only_when_powered_off() {
     world
         .apply("ap", &file, &[])
         .fails_with("another fleet has joined as ap");
-    wait_for_status(&world, "us", "--powered-off ap");
+    world.wait_for_status("us", "--powered-off ap");
     world.apply("ap", &file, &["--powered-off", "ap"]).text();
     world.wait_until_settled();
+    wait_until("the new fleet has the limits", || {
+        world.weir("ap", &["status"]).code == Some(0)
+    });
 
     world.rebuild("us");
     world

@@ -1,9 +1,10 @@
 //! The portions of packet limits, on every path that stores a revision.
 
-use std::fs;
+use std::{fs, thread};
 
+use tonic::transport::Endpoint;
 use weir_proto::{
-    admin::v1::{self, backups_client::BackupsClient},
+    admin::v1::{self, admin_client::AdminClient, backups_client::BackupsClient},
     backup::WORLD_RECORD,
 };
 use weir_testkit::{Ran, World, wait_until};
@@ -89,6 +90,7 @@ fn every_revision_has_the_present_portion() {
 
     // A rollback passes over the revision of the new portion.
     world.apply("us", &portions(&world, 50), &[]).text();
+    wait_for_budgets(&world, [5_000, 2_500, 2_500]);
     weir(&world, "us", "rollback").text();
     wait_for_budgets(&world, [500, 250, 250]);
     weir(&world, "us", "history").expect(0, &["weir regions"]);
@@ -98,22 +100,20 @@ fn every_revision_has_the_present_portion() {
         .apply("us", &limits(100), &["--confirm-within", "10min"])
         .text();
     world.apply("us", &portions(&world, 20), &[]);
-    wait_until("the status names the trial", || {
-        weir(&world, "us", "status")
-            .printed()
-            .contains("cannot change yet: revision")
-    });
+    world.wait_for_status("us", "cannot change yet: revision");
     wait_for_budgets(&world, [5_000, 2_500, 2_500]);
     weir(&world, "us", "confirm").text();
     wait_for_budgets(&world, [2_000, 5_500, 2_500]);
 
     // A trial without worldwide limits delays no portion, and the revision before it has the older one.
-    world.apply(
-        "us",
-        &limits(10).replace("world", "fleet"),
-        &["--confirm-within", "3s"],
-    );
+    let regional = limits(7).replace("world", "fleet");
+    world
+        .apply("us", &regional, &["--confirm-within", "10min"])
+        .text();
     world.apply("us", &portions(&world, 10), &[]).text();
+    world.wait_until_settled();
+    wait_for_budgets(&world, [700; 3]);
+    world.expire_trial("us");
     wait_for_budgets(&world, [1_000, 6_500, 2_500]);
 
     Ran::with_input(
@@ -137,11 +137,7 @@ fn every_revision_has_the_present_portion() {
         world.apply("us", &portions(&world, 35), &[]);
         budget(&world, "eu") == Some(4_000)
     });
-    wait_until("the status names the member", || {
-        weir(&world, "us", "status")
-            .printed()
-            .contains("eu-2 may still enforce")
-    });
+    world.wait_for_status("us", "eu-2 may still enforce");
     assert_eq!(budget(&world, "us"), Some(3_000));
     weir(&world, "eu", "remove eu-2 --powered-off").text();
     wait_for_budgets(&world, [3_500, 4_000, 2_500]);
@@ -151,6 +147,53 @@ fn every_revision_has_the_present_portion() {
         world.apply("us", &portions(&world, 40), &[]).code == Some(0)
     });
     wait_for_budgets(&world, [4_000, 3_500, 2_500]);
+}
+
+#[test]
+fn a_new_portion_does_not_fail_an_apply_that_is_under_way() {
+    let world = World::start();
+    world.apply("us", &limits(10), &[]).text();
+    // The check of this list outlasts the arrival of the portion.
+    let list = world.path("long.list");
+    fs::write(&list, "2001:db8:1:2:3:4:5:6\n".repeat(1_000_000)).unwrap();
+    let slow = format!("{}except_file = {list:?}\n", limits(100));
+    let address = world.node("us").address();
+    let applying = thread::spawn(move || apply_unchecked(address, slow));
+    world.apply("us", &portions(&world, 30), &[]).text();
+    applying.join().unwrap();
+    wait_for_budgets(&world, [3_000, 4_500, 2_500]);
+}
+
+/// Sends a limits file at once. `weir apply` would first check its lists too.
+#[tokio::main(flavor = "current_thread")]
+async fn apply_unchecked(address: String, document: String) {
+    let request = v1::ApplyRequest {
+        document,
+        ..Default::default()
+    };
+    let node = Endpoint::from_shared(address).unwrap().connect().await;
+    AdminClient::new(node.unwrap())
+        .apply(request)
+        .await
+        .unwrap();
+}
+
+#[test]
+fn the_status_names_a_raised_portion_that_the_limits_lack() {
+    let world = World::start();
+    world.apply("us", &limits(10), &[]).text();
+    let trial = ["--region", "eu", "--confirm-within", "10min"];
+    world.apply("eu", &limits(100), &trial).text();
+    world.apply("us", &portions(&world, 30), &[]).text();
+    world.wait_for_status("us", "its packet limits keep 35 % until their trial ends");
+    wait_for_budgets(&world, [300, 3_500, 250]);
+
+    weir(&world, "eu", "rollback --region eu").text();
+    wait_for_budgets(&world, [300, 450, 250]);
+    world.apply("us", &limits(100), &[]).text();
+    wait_until("the problem ends", || {
+        weir(&world, "us", "status").code == Some(0)
+    });
 }
 
 /// Sends a backup with this record, as a file with a valid checksum would. Returns the node's refusal.
@@ -171,7 +214,7 @@ async fn refusal_of(world: &World, record: String) -> String {
         part: Some(backup),
         ..Default::default()
     };
-    let node = tonic::transport::Endpoint::from_shared(world.node("eu").address()).unwrap();
+    let node = Endpoint::from_shared(world.node("eu").address()).unwrap();
     let mut client = BackupsClient::new(node.connect().await.unwrap());
     client
         .restore(tokio_stream::once(request))

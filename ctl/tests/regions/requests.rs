@@ -4,10 +4,15 @@ use std::{
     fs,
     io::{BufRead as _, BufReader, Write as _},
     net::{TcpListener, TcpStream},
+    time::Duration,
 };
 
 use serde_json::{Value, json};
-use weir_testkit::{DEADLINE, Gate, Ran, World, http, wait_until};
+use weir_testkit::{
+    DEADLINE, Gate, Ran, World, avoid_midnight, avoid_midnight_at, http, wait_until,
+};
+
+const TOKYO_OFFSET: Duration = Duration::from_hours(9);
 
 /// No token of a rate returns during a test.
 const REQUESTS: &str = r#"
@@ -160,6 +165,8 @@ fn a_gate_alone_has_the_whole_limit_and_new_counters_for_another_scope() {
 #[test]
 fn regions_divide_request_limits_through_resets_changes_and_restarts() {
     let mut world = World::start();
+    avoid_midnight();
+    avoid_midnight_at(TOKYO_OFFSET);
     let mut gates = World::PORTIONS.map(|(region, _)| world.gate(region, |_| {}));
     world.apply("us", REQUESTS, &[]).text();
     gates.iter_mut().for_each(Gate::wait_until_ready);
@@ -189,6 +196,7 @@ count = { status = [200] }
 scope = "world"
 "#;
     let world = World::start();
+    avoid_midnight();
     let mut gates = World::PORTIONS.map(|(region, _)| {
         world.gate(region, |gate| {
             gate.set_variable("WEIR_MAX_KEYS", &MAX_KEYS.to_string());
@@ -239,15 +247,18 @@ fn a_gate_whose_node_misses_the_joining_and_a_change_keeps_to_the_portion() {
     world.apply("us", &file, &[]).text();
     world.wait_until_settled();
     let mut customers = 0..;
-    let mut is_allowed = |cost| {
+    let mut take = |cost| {
         let body = json!({ "action": "rate", "customer": format!("{}", customers.next().unwrap()), "cost": cost });
-        post(&outdated, "take", &body)
-            .unwrap()
-            .body
-            .contains("\"allowed\":true")
+        serde_json::from_str::<Value>(&post(&outdated, "take", &body).unwrap().body).unwrap()
     };
-    wait_until("the other gate serves it", || is_allowed(10));
-    assert!((0..40).all(|_| !is_allowed(11)));
+    wait_until("the other gate serves it", || take(10)["allowed"] == true);
+    for _ in 0..40 {
+        wait_until("an owner refuses more than the portion", || {
+            let reply = take(11);
+            assert_ne!(reply["allowed"], true);
+            reply["reason"] == "over_limit"
+        });
+    }
 }
 
 fn parts_add_up(gates: &[Gate; 3]) {
@@ -379,11 +390,17 @@ fn resets_reach_all_regions(world: &World, gates: &[Gate; 3]) {
 }
 
 fn portions_change(world: &World, gates: &[Gate; 3]) {
+    // A refusal would start a block, which hides the counter.
+    for (gate, cost) in gates.iter().zip([4, 29, 4]) {
+        let unblocked = json!({ "action": "rate", "customer": "unblocked", "cost": cost });
+        assert_eq!(call(gate, "take", &unblocked)["allowed"], true);
+    }
     let file = world.file("us", &[("us", 65), ("eu", 10), ("ap", 25)]);
     world.apply("us", &file, &[]).text();
     wait_until("new windows have the new portions", || {
         remainders(gates, &json!({ "action": "second" })) == [65, 10, 25]
     });
+    assert_eq!(remainders(gates, &of("rate", "unblocked")), [36, 6, 21]);
     let month = json!({ "action": "quota", "customer": "new", "plan": "large" });
     assert_eq!(
         spend_all(gates, &month),
@@ -413,6 +430,7 @@ fn restarted_hosts_keep_to_the_portion(world: &mut World, gate: &mut Gate) {
     node.restart();
     gate.wait_until_ready();
     assert_eq!(remaining(gate, &of("rate", "new")), 0);
+    assert!(remaining(gate, &of("rate", "unblocked")) <= 6);
 
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     gate.process.kill();

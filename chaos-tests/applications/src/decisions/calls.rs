@@ -2,8 +2,10 @@
 
 use std::thread;
 
+use weir_testkit::avoid_midnight;
+
 use super::{
-    TOKEN, avoid_midnight,
+    TOKEN,
     client::{Client, Kind},
     gate,
 };

@@ -6,9 +6,9 @@
 use std::fs;
 
 use weir_chaos_arguments::applications::Test;
-use weir_testkit::Ran;
+use weir_testkit::{Ran, avoid_midnight};
 
-use super::{REDIS, avoid_midnight};
+use super::REDIS;
 use crate::{
     host::serve_with,
     pages::{blocks, shell, steps, title},

@@ -6,9 +6,9 @@ use std::{
     io::Write as _,
 };
 
-use weir_testkit::{Process, Ran, wait_until};
+use weir_testkit::{Process, Ran, avoid_midnight, wait_until};
 
-use super::{REDIS, avoid_midnight};
+use super::REDIS;
 use crate::{
     host::serve_with,
     pages::{blocks, shell, steps, title},

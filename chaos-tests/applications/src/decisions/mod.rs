@@ -9,10 +9,7 @@ pub(crate) mod penalty;
 pub(crate) mod quota;
 pub(crate) mod reloads;
 
-use std::{
-    fs, thread,
-    time::{Duration, UNIX_EPOCH},
-};
+use std::fs;
 
 use weir_chaos_arguments::applications::Test;
 use weir_testkit::Process;
@@ -50,15 +47,4 @@ pub(crate) fn throttle(test: &Test) {
     };
     let line = format!("python3 throttle_client.py PORT {} {extent}", test.seed);
     print!("{}", host::client(&line, REDIS));
-}
-
-/// Waits for the next day if daily quotas would begin anew during a trial.
-pub(crate) fn avoid_midnight() {
-    const DAY_SECONDS: u64 = 86_400;
-    const MARGIN: Duration = Duration::from_mins(4);
-    let now = UNIX_EPOCH.elapsed().expect("a time after 1970");
-    let left = Duration::from_secs(DAY_SECONDS - now.as_secs() % DAY_SECONDS);
-    if left < MARGIN {
-        thread::sleep(left);
-    }
 }

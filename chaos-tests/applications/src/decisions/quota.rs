@@ -6,9 +6,9 @@ use std::{
 };
 
 use weir_chaos_arguments::applications::Test;
-use weir_testkit::{Fleet, Process, http, wait_until};
+use weir_testkit::{Fleet, Process, avoid_midnight, http, wait_until};
 
-use super::{avoid_midnight, manual};
+use super::manual;
 use crate::host::{address, command, serve_with};
 
 const HOSTS: usize = 3;

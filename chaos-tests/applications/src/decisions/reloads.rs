@@ -7,10 +7,10 @@ use std::{
 };
 
 use weir_chaos_arguments::applications::Test;
-use weir_testkit::{Signal, end_gate, wait_until};
+use weir_testkit::{Signal, avoid_midnight, end_gate, wait_until};
 
 use super::{
-    TOKEN, avoid_midnight,
+    TOKEN,
     client::{Client, Kind},
     gate,
 };

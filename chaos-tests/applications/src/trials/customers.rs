@@ -4,10 +4,9 @@ use std::{fs, process::Command};
 
 use serde_json::Value;
 use weir_chaos_arguments::applications::Test;
-use weir_testkit::{Fleet, GateLauncher, Ran, Signal, end_gate, http};
+use weir_testkit::{Fleet, GateLauncher, Ran, Signal, avoid_midnight, end_gate, http};
 
 use crate::{
-    decisions::avoid_midnight,
     host::{SERVICE, address, serve},
     pages::shell,
 };

@@ -2,10 +2,9 @@
 
 use std::{fs, process::Command};
 
-use weir_testkit::{Process, Ran, wait_until};
+use weir_testkit::{Process, Ran, avoid_midnight, wait_until};
 
 use crate::{
-    decisions::avoid_midnight,
     host::{GATE, SERVICE, serve_with},
     pages::{blocks, shell, steps, title},
 };

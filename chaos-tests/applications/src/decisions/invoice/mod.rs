@@ -10,14 +10,14 @@ use std::{env::consts::ARCH, fs, sync::atomic::Ordering::SeqCst, thread, time::D
 
 use serde_json::Value;
 use weir_chaos_arguments::applications::Test;
-use weir_testkit::{Process, Ran, Signal, end_gate, wait_until};
+use weir_testkit::{Process, Ran, Signal, avoid_midnight, end_gate, wait_until};
 
 use self::{
     books::Books,
     service::{COURSES, KINDS, REQUESTS, Service},
 };
 use super::{
-    PORTS, avoid_midnight,
+    PORTS,
     client::{Client, Kind},
 };
 use crate::{host, pages::shell};

@@ -29,7 +29,7 @@ const SHORT_CUT: Duration = Duration::from_secs(12);
 /// Length of a trial. It outlasts the timeouts of the links.
 const TRIAL: Duration = Duration::from_secs(12);
 
-/// Cuts `ap` off before it learns that its portion shrinks. Bans on both sides meet when it returns.
+/// Cuts `ap` off while the news of its smaller portion is on the way. Bans on both sides meet when it returns.
 pub(super) fn short(run: &mut Run<'_>) -> Result<()> {
     const CHANGED: Portions = [55, 35, 10];
     let bans = [(Ap, run.probe()?), (Eu, run.probe()?)];
