@@ -37,13 +37,15 @@ fn a_fleet_with_other_data_and_gates_becomes_a_region() {
     world.apply("eu", &file, &["--force"]).text();
     world.apply("ap", &file, &[]).text();
     world.wait_until_settled();
+    an_old_gate_that_starts_later_is_named(&world);
     resets_need_only_the_regions_with_counters(&mut world);
     a_link_survives_a_stall_that_ends_other_connections(&world);
 }
 
-fn an_old_gate_for_envoy_prevents_the_join(world: &World, file: &str) {
+/// Acts as an old gate for Envoy in `eu`, until the result is dropped.
+fn old_gate(world: &World) -> impl Sized {
     let runtime = Runtime::new().unwrap();
-    let old_gate = runtime.block_on(async {
+    let feed = runtime.block_on(async {
         let socket = format!("unix:{}", world.node("eu").path("gate.sock").display());
         let channel = Endpoint::from_shared(socket).unwrap().connect().await;
         let request = FollowExperimentsRequest {
@@ -54,12 +56,26 @@ fn an_old_gate_for_envoy_prevents_the_join(world: &World, file: &str) {
             .await
             .unwrap()
     });
+    (feed, runtime)
+}
+
+fn an_old_gate_for_envoy_prevents_the_join(world: &World, file: &str) {
+    let old_gate = old_gate(world);
     let join = || world.apply("eu", file, &["--dry-run"]);
     wait_until("the gate is named", || {
         join().errors.contains("the gate on eu-1 cannot")
     });
     drop(old_gate);
     wait_until("the fleet may join", || join().code == Some(0));
+}
+
+fn an_old_gate_that_starts_later_is_named(world: &World) {
+    let old_gate = old_gate(world);
+    world.wait_for_status("us", "the gate on eu-1 is too old for regions");
+    drop(old_gate);
+    wait_until("the problem ends", || {
+        world.weir("us", &["status"]).code == Some(0)
+    });
 }
 
 fn the_replaced_records_are_listed(world: &World, file: &str) {

@@ -6,6 +6,7 @@ mod callers;
 mod dial;
 mod leading;
 mod links;
+mod old_gates;
 mod saved;
 mod survey;
 
@@ -63,8 +64,13 @@ struct Shared {
 impl World {
     /// Reads the state of `fleet` in the state directory, and follows the store from there.
     #[must_use]
-    pub fn start(store: RequestsStore, state_dir: &Path, fleet: &str, security: Security) -> Self {
-        let store = WorldStore::new(store, saved::read(state_dir, fleet));
+    pub fn start(
+        requests: RequestsStore,
+        state_dir: &Path,
+        fleet: &str,
+        security: Security,
+    ) -> Self {
+        let store = WorldStore::new(requests.clone(), saved::read(state_dir, fleet));
         tokio::spawn(saved::save_each(
             store.copy(),
             state_dir.join(FILE),
@@ -82,6 +88,8 @@ impl World {
             problems: watch::Sender::default(),
         }));
         tokio::spawn(world.clone().while_leading(leading::lead));
+        let report = move |world, _| old_gates::report(world, requests.clone());
+        tokio::spawn(world.clone().while_leading(report));
         world
     }
 
