@@ -243,6 +243,14 @@ impl World {
         });
     }
 
+    /// Waits until `weir status` succeeds in a region: all regions are current, and none has a problem.
+    #[track_caller]
+    pub fn wait_for_good_status(&self, region: &str) {
+        wait_until(&format!("the status in {region} is good"), || {
+            self.weir(region, &["status"]).code == Some(0)
+        });
+    }
+
     /// Returns a region's state in the world, as its first node has saved it; `null` if it has none.
     #[must_use]
     pub fn saved_state(&self, region: &str) -> Value {

@@ -73,9 +73,7 @@ fn an_old_gate_that_starts_later_is_named(world: &World) {
     let old_gate = old_gate(world);
     world.wait_for_status("us", "the gate on eu-1 is too old for regions");
     drop(old_gate);
-    wait_until("the problem ends", || {
-        world.weir("us", &["status"]).code == Some(0)
-    });
+    world.wait_for_good_status("us");
 }
 
 fn the_replaced_records_are_listed(world: &World, file: &str) {

@@ -196,9 +196,7 @@ fn lost_regions_are_replaced_only_when_powered_off() {
     world.wait_for_status("us", "--powered-off ap");
     world.apply("ap", &file, &["--powered-off", "ap"]).text();
     world.wait_until_settled();
-    wait_until("the new fleet has the limits", || {
-        world.weir("ap", &["status"]).code == Some(0)
-    });
+    world.wait_for_good_status("ap");
 
     world.rebuild("us");
     world
@@ -237,7 +235,5 @@ fn lost_regions_are_replaced_only_when_powered_off() {
         .expect(0, &["may still count on us"]);
     world.apply("us", &limits(4_000), &[]).text();
     world.apply("us", &file, &["--force"]).text();
-    wait_until("all regions are current", || {
-        world.weir("ap", &["status"]).code == Some(0)
-    });
+    world.wait_for_good_status("ap");
 }

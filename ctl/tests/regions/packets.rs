@@ -191,9 +191,7 @@ fn the_status_names_a_raised_portion_that_the_limits_lack() {
     weir(&world, "eu", "rollback --region eu").text();
     wait_for_budgets(&world, [300, 450, 250]);
     world.apply("us", &limits(100), &[]).text();
-    wait_until("the problem ends", || {
-        weir(&world, "us", "status").code == Some(0)
-    });
+    world.wait_for_good_status("us");
 }
 
 /// Sends a backup with this record, as a file with a valid checksum would. Returns the node's refusal.
