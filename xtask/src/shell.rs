@@ -165,6 +165,17 @@ pub(crate) fn shown(command: &Command) -> String {
     words.join(" ")
 }
 
+/// Returns the free space in the file system of a directory.
+pub(crate) fn free_bytes(directory: &Path) -> Result<u64> {
+    let mut df = Command::new("df");
+    let printed = output(df.args(["--output=avail", "--block-size=1"]).arg(directory))?;
+    let free = printed
+        .split_whitespace()
+        .last()
+        .and_then(|bytes| bytes.parse().ok());
+    free.with_context(|| format!("df printed no free space: {printed}"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

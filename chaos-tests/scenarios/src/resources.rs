@@ -12,9 +12,18 @@ const ENDED_WITHIN: Duration = Duration::from_secs(10);
 
 /// Creates a directory and mounts a separate bpffs there, which is visible in all namespaces.
 pub fn mount_bpffs(path: &Path) -> Result<()> {
+    mount(&["-t", "bpf"], path)
+}
+
+/// Creates a directory whose files stay in memory.
+pub(crate) fn mount_tmpfs(path: &Path) -> Result<()> {
+    mount(&["-t", "tmpfs", "-o", "mode=755"], path)
+}
+
+fn mount(options: &[&str], path: &Path) -> Result<()> {
     fs::create_dir_all(path).with_context(|| path.display().to_string())?;
     let mut mount = Command::new("mount");
-    command::run(mount.args(["-t", "bpf", "weir-test"]).arg(path)).map(drop)
+    command::run(mount.args(options).arg("weir-test").arg(path)).map(drop)
 }
 
 /// Returns all processes in the namespaces that exist: daemons, servers and manual commands.
@@ -39,7 +48,11 @@ pub fn remove(namespaces: &[Namespace], directory: &Path) -> Result<()> {
     })?;
     namespaces.iter().try_for_each(Namespace::remove)?;
     let mounts = fs::read_to_string("/proc/self/mounts").context("/proc/self/mounts")?;
-    let points = mounts.lines().filter_map(|line| line.split(' ').nth(1));
+    // Inner mounts are listed last.
+    let points = mounts
+        .lines()
+        .rev()
+        .filter_map(|line| line.split(' ').nth(1));
     for point in points.filter(|point| Path::new(point).starts_with(directory)) {
         umount2(point, MntFlags::MNT_DETACH).with_context(|| format!("cannot unmount {point}"))?;
     }

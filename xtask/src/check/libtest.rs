@@ -11,11 +11,12 @@ use super::{
 };
 use crate::{shell, tally::Tally};
 
-/// Runs the tests of a suite with a number of threads.
+/// Runs the tests of a suite with a number of threads, and optionally with another directory for temporary files.
 pub(super) fn run(
     tests: &Tests,
     program: &Path,
     threads: usize,
+    temporary: Option<&Path>,
     launcher: &mut Launcher,
 ) -> Result<Tally> {
     let folder = shell::root().join(&tests.target.folder);
@@ -36,6 +37,7 @@ pub(super) fn run(
     let names = own_tests(tests, &list.output)?;
     let mut command = command();
     command.args(["--test-threads", &threads.to_string(), "--exact"]);
+    command.envs(temporary.map(|directory| ("TMPDIR", directory)));
     tally(&launcher.run(command.args(&names))?, Some(names.len()))
 }
 

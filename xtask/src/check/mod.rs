@@ -8,6 +8,7 @@ mod build;
 mod cache;
 mod inputs;
 mod libtest;
+mod memory;
 mod process;
 mod receipts;
 mod references;

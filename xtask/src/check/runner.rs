@@ -12,7 +12,7 @@ use anyhow::{Context as _, Result, ensure};
 
 use super::{
     build::{self, Build},
-    libtest,
+    libtest, memory,
     process::{self, Launcher},
     report::{Report, Row, last_lines},
     schedule::{Job, Lane, Schedule},
@@ -200,7 +200,8 @@ impl<'s> Plan<'s> {
                 } else {
                     cpus
                 };
-                libtest::run(tests, program, threads, launcher)
+                let temporary = memory::directory().filter(|_| waits);
+                libtest::run(tests, program, threads, temporary, launcher)
             }
         }
     }

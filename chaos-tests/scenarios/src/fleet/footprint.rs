@@ -1,6 +1,6 @@
 //! Resources of a fleet on the machine, and their removal.
 //!
-//! A fleet consists of namespaces, a directory with a bpffs, and processes in the namespaces. All of them
+//! A fleet consists of namespaces, a directory in memory with a bpffs, and processes in the namespaces. All of them
 //! follow from the fleet's plan, which is written first. So removal needs no other records, and also works
 //! after a run was killed.
 
@@ -126,6 +126,8 @@ impl Footprint {
             }
             earlier.remove()?;
         }
+        // On some machines `/run` is on the disk, which a build stalls for all hosts and servers at once.
+        resources::mount_tmpfs(&self.directory())?;
         self.write()
     }
 

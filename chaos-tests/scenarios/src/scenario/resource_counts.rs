@@ -13,7 +13,7 @@ const DIRECTORIES: &str = "/run/weir-fleets";
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ResourceCounts {
     pub namespaces: usize,
-    /// Number of mounted BPF file systems, which hold all pins.
+    /// Number of mounts: the directory of each fleet, and its BPF file system, which holds all pins.
     pub mounts: usize,
     /// Number of fleets' directories.
     pub directories: usize,

@@ -161,7 +161,7 @@ impl Testbed {
         let servers = 2 * plan.servers.len();
         ResourceCounts {
             namespaces: plan.namespaces().count(),
-            mounts: 1,
+            mounts: 2,
             directories: 1,
             processes: plan.hosts.len() * (1 + usize::from(self.quotas.is_some())) + servers,
             descriptors: 0,

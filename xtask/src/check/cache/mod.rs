@@ -111,7 +111,7 @@ impl Cache {
         let seal = if is_cold {
             Err("--cold asks for it".to_owned())
         } else {
-            self.usable_seal(free_bytes(&self.directory)?)
+            self.usable_seal(shell::free_bytes(&self.directory)?)
         };
         match seal {
             Ok(seal) => seal.restore(&self.target(), self.installers)?,
@@ -121,7 +121,7 @@ impl Cache {
             }
             Err(_) => output::note("the cache is empty, so this run builds all that it needs"),
         }
-        let free = free_bytes(&self.directory)?;
+        let free = shell::free_bytes(&self.directory)?;
         ensure!(
             free >= MIN_FREE_BYTES,
             "the disk of {} has only {} MiB free; make room, or choose another with XDG_CACHE_HOME",
@@ -183,16 +183,6 @@ fn compilers() -> String {
     let version =
         |program| shell::output(shell::command(program).arg("--version")).unwrap_or_default();
     programs.map(version).concat()
-}
-
-fn free_bytes(directory: &Path) -> Result<u64> {
-    let mut df = Command::new("df");
-    let printed = shell::output(df.args(["--output=avail", "--block-size=1"]).arg(directory))?;
-    let free = printed
-        .split_whitespace()
-        .last()
-        .and_then(|bytes| bytes.parse().ok());
-    free.with_context(|| format!("df printed no free space: {printed}"))
 }
 
 #[cfg(test)]
