@@ -1,4 +1,4 @@
-//! Guarantee 9 with real daemons: hosts that are silent, or whose log is blocked. Also the bounds of what they store.
+//! Guarantee 9 with real daemons: hosts that are silent, or whose log or disk fails. Also the bounds of what they store.
 
 use std::{
     fs::{self, File},
@@ -81,6 +81,35 @@ fn a_blocked_log_stops_nothing_and_is_named() {
         String::from_utf8_lossy(&lines).contains("policy in force version=2")
     });
     wait_for_status(node, 0, "node-1");
+}
+
+#[test]
+fn a_leader_that_cannot_save_a_revision_accepts_the_next() {
+    let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
+    let nodes = Node::fleet::<3>(&zookeeper.connect_string());
+    apply(&nodes[0].path(""), &limits(1_000));
+    let leads = |node: &&Node| {
+        let metrics = node.page("/metrics").unwrap_or_default();
+        metrics.contains("\nweir_is_leader 1\n")
+    };
+    let node = nodes.iter().find(leads).expect("a leader");
+    wait_for_status(node, 0, "revision 1");
+    let next_state = node.path("state/node.json.next");
+    wait_until("the state cannot be written", || {
+        let _missing = fs::remove_file(&next_state);
+        fs::create_dir(&next_state).is_ok()
+    });
+
+    let with_limits = |verb, rate| Ran::with_input(node.weir(&[verb, "-"]), &limits(rate));
+    with_limits("apply", 2_000).expect(0, &["revision 2"]);
+    wait_until("the failure is logged", || {
+        node.log().contains("could not save the policy")
+    });
+    with_limits("diff", 2_000).expect(0, &["no limit changes", "revision 2 stays"]);
+    with_limits("apply", 3_000).expect(0, &["2000 packets/s", "revision 3"]);
+
+    fs::remove_dir(next_state).unwrap();
+    wait_for_status(node, 0, "revision 3");
 }
 
 #[test]

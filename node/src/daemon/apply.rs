@@ -13,7 +13,8 @@ use weir_coord::{
 use weir_coord_core::record::LiveNode;
 use weir_language::{Draft, NamedList, Severity};
 use weir_model::{
-    Policy, PolicyVersion, change::changes, names::join_names, policy::MIN_LEASES_TO_FORGET,
+    Policy, PolicyDocument, PolicyVersion, change::changes, names::join_names,
+    policy::MIN_LEASES_TO_FORGET,
 };
 use weir_proto::admin::v1;
 
@@ -92,8 +93,9 @@ impl Daemon {
             Err(status) => return drop(reply_to.send(Reply::Refused(status))),
         }
         warnings.extend(need.and_then(|need| self.absent_readers(&need)));
-        let current = self.enforcement.policy_version();
-        let changes = change_list(&authored_policy(&self.enforcement), &policy);
+        let in_force = self.policy_in_force();
+        let current = in_force.map_or(PolicyVersion(0), |active| active.version);
+        let changes = change_list(&authored_policy(in_force), &policy);
         warnings.extend(rollout_warning(&records, true).filter(|_| changes.is_empty()));
         let reply = v1::ApplyReply {
             version: current.0,
@@ -120,6 +122,16 @@ impl Daemon {
             };
             self.publish(publication, lists, reply, reply_to);
         }
+    }
+
+    /// Returns the policy that a change replaces. The leader's own host has an earlier one until its disk has saved it.
+    pub(super) fn policy_in_force(&self) -> Option<&PolicyDocument> {
+        let leader = self.coordination.fleet().and_then(Fleet::leader);
+        leader
+            .map(|leader| leader.policy_version())
+            .filter(|version| *version > self.enforcement.policy_version())
+            .and_then(|version| self.enforcement.document(version))
+            .or(self.enforcement.policy())
     }
 
     /// Returns a warning about members that are not running: their version is unknown.

@@ -188,9 +188,14 @@ impl Enforcement {
         commands.flatten().for_each(reply);
     }
 
+    /// Returns a policy that this host has received, if it still knows it.
+    pub fn document(&self, version: PolicyVersion) -> Option<&PolicyDocument> {
+        self.limits.document(version)
+    }
+
     /// Parses a stored limits file, unless this host knows that version. Returns `None` if it is not valid.
     pub fn parse(&self, version: PolicyVersion, text: &str) -> Option<PolicyDocument> {
-        let known = self.limits.document(version);
+        let known = self.document(version);
         let known = known.filter(|known| *known.text == *text);
         known.cloned().or_else(|| parse(self.scope, version, text))
     }

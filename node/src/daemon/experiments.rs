@@ -8,13 +8,11 @@ use weir_language::{
     experiment::{Documents, Standing, with_arms},
     splits,
 };
-use weir_model::{Policy, experiment::Record};
-
-use super::enforcement::Enforcement;
+use weir_model::{Policy, PolicyDocument, experiment::Record};
 
 /// Returns the limits in force as their author wrote them, without those of arms and with whole worldwide limits.
-pub(super) fn authored_policy(enforcement: &Enforcement) -> Cow<'_, Policy> {
-    match enforcement.policy() {
+pub(super) fn authored_policy(in_force: Option<&PolicyDocument>) -> Cow<'_, Policy> {
+    match in_force {
         Some(active) if splits::base(&active.text).len() == active.text.len() => {
             Cow::Borrowed(&active.policy)
         }

@@ -72,7 +72,7 @@ impl Daemon {
         let Some((zookeeper, reply_to)) = self.require_leader(reply_to) else {
             return;
         };
-        let in_force = authored_policy(&self.enforcement).into_owned();
+        let in_force = authored_policy(self.policy_in_force()).into_owned();
         let readers = self.coordination.fleet().map_or(&[][..], Fleet::live);
         let readers = readers.to_vec();
         let is_on_trial = self.trial().is_some();
