@@ -237,3 +237,24 @@ fn lost_regions_are_replaced_only_when_powered_off() {
     world.apply("us", &file, &["--force"]).text();
     world.wait_for_good_status("ap");
 }
+
+#[test]
+fn a_removed_source_founds_no_second_world() {
+    let world = World::start();
+    let former = world.file("us", &World::PORTIONS);
+    let pair = world.file("eu", &[("eu", 50), ("ap", 50)]);
+    world.apply("eu", &pair, &[]).expect(0, &["us is removed"]);
+    world.wait_until_settled();
+    let is_refused = |cause| {
+        for flags in [&[][..], &["--dry-run"], &["--force"]] {
+            world.apply("us", &former, flags).fails_with(cause);
+        }
+    };
+    is_refused("would change the world of eu");
+    world.cut("us");
+    is_refused("us is no region of the world of eu");
+    assert_eq!(held(&world, "us"), Some(0));
+    world.heal("us");
+    world.apply("us", &former, &["--force", "--leave"]).text();
+    is_refused("would change the world of eu");
+}

@@ -168,7 +168,8 @@ impl World {
         let Some(portion) = stored.portion().filter(|_| self.is_leader()) else {
             return String::new();
         };
-        let views = self.views();
+        let mut views = self.views();
+        views.retain(|view| !view.is_removed);
         let mut text = Exposition::with_units();
         text.gauge(
             "weir_region_portion_ratio",
@@ -180,7 +181,7 @@ impl World {
             Kind::Gauge,
             "0 if the region's documents, API keys or overrides differ from the source's.",
         );
-        for view in views.iter().filter(|view| !view.is_removed) {
+        for view in &views {
             current.sample(
                 &[("region", &view.name)],
                 u8::from(!Currency::of(view, &views).differs()),
@@ -191,7 +192,7 @@ impl World {
             Kind::Gauge,
             "1 if this region's leader reaches the region.",
         );
-        for view in views.iter().filter(|view| !view.is_removed) {
+        for view in &views {
             let is_up = matches!(view.link(), LinkState::Here | LinkState::Up);
             up.sample(&[("region", &view.name)], u8::from(is_up));
         }

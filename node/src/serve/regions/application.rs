@@ -72,7 +72,10 @@ impl<'a> Application<'a> {
             .filter(|state| state.record().region_of(self.fleet).is_some());
         let reply = match member {
             Some(state) if !self.begins_anew(state.record()) => self.change(state).await?,
-            _ if self.file.source == name => self.found().await?,
+            _ if self.file.source == name => {
+                let outside = stored.state.as_ref().filter(|_| member.is_none());
+                self.found(outside.map(RegionState::record)).await?
+            }
             _ => self.join().await?,
         };
         if !reply.changes.is_empty() {
@@ -83,12 +86,8 @@ impl<'a> Application<'a> {
 
     /// Returns true if the command replaces a first record that no other fleet has joined, and so cannot confirm.
     fn begins_anew(&self, record: &WorldRecord) -> bool {
-        let is_unused = record.regions.iter().all(|region| {
-            region.founding_places == region.places
-                && region.fleet.is_none_or(|fleet| fleet == self.fleet)
-        });
         let differs = record.source != self.file.source || !record.has_portions_of(&self.file);
-        is_unused && (differs || self.is_powered_off(self.world.name()))
+        is_unused(record) && (differs || self.is_powered_off(self.world.name()))
     }
 
     /// Returns true if the operator has declared the fleet of this region gone for good.
@@ -173,6 +172,14 @@ impl<'a> Application<'a> {
             let _ = timeout(CONFIRMATION_TIMEOUT, confirmed).await;
         }
     }
+}
+
+/// Returns true if no fleet but the source has ever had places. The source may then still replace the world.
+pub(super) fn is_unused(record: &WorldRecord) -> bool {
+    record.regions.iter().all(|region| {
+        region.founding_places == region.places
+            && (region.fleet.is_none() || region.name == record.source)
+    })
 }
 
 /// Checks a regions file in another thread, since a large one would delay the daemon's tick.

@@ -66,6 +66,7 @@ impl Application<'_> {
         let before = state.record();
         self.check_author(&state)?;
         self.check_contacts(&state, &contacts)?;
+        self.check_added_names(&state)?;
         let gone = Vec::from_iter(
             state
                 .others()
@@ -171,6 +172,21 @@ impl Application<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Returns an error if the file adds a region whose former fleet is still awaited, since links go by names.
+    fn check_added_names(&self, state: &RegionState) -> Result<(), Status> {
+        let is_added = |name: &&String| {
+            state.record().region(name).is_none()
+                && self.file.region(name).is_some()
+                && !self.is_powered_off(name)
+        };
+        match state.others().map(|region| &region.name).find(is_added) {
+            Some(name) => Err(Status::failed_precondition(format!(
+                "{name} has not yet given up its former portion, and `weir status` shows why; add it again after that"
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Compares the data of a new source with those that it would replace, and returns the warnings.

@@ -20,7 +20,7 @@ use weir_system::{random_id, random_number};
 
 use super::{
     application::{
-        Application, Applied, conflict, late_portion, latest_state, malformed, parse,
+        Application, Applied, conflict, is_unused, late_portion, latest_state, malformed, parse,
         still_running, store_record,
     },
     changing::{Contacts, list_changes},
@@ -33,8 +33,9 @@ use crate::{
 };
 
 impl Application<'_> {
-    /// Makes this fleet the source of a new world, unless the other regions have one with a region of its name.
-    pub(super) async fn found(&self) -> Applied {
+    /// Makes this fleet the source of the world that the other regions have, or else of a new one. `former` is the
+    /// record of a world that has removed or replaced this fleet, and goes on without it.
+    pub(super) async fn found(&self, former: Option<&WorldRecord>) -> Applied {
         let name = self.world.name();
         let mut warnings = self.check_fleet().await?;
         let contacts = self.find_members().await;
@@ -63,6 +64,12 @@ impl Application<'_> {
                  begin a new world"
             )));
         }
+        if let Some(WorldRecord { source, .. }) = former {
+            return Err(Status::failed_precondition(format!(
+                "{name} is no region of the world of {source}, and a new world would admit each worldwide limit a second \
+                 time. Add {name} in that world and join with its file, or leave it first with `--force --leave`"
+            )));
+        }
         let silent = contacts.iter().filter(|(_, contact)| {
             matches!(contact, Err(LinkError::Down(_) | LinkError::Refused(_)))
         });
@@ -80,7 +87,7 @@ impl Application<'_> {
         self.enter(record.into(), warnings).await
     }
 
-    /// Looks for the other regions of the file in a world that has a region of this fleet's name.
+    /// Looks for the other regions of the file in a world that is in use.
     async fn find_members(&self) -> Contacts {
         let mut attempts = JoinSet::new();
         for entry in self
@@ -93,7 +100,7 @@ impl Application<'_> {
             let world = self.world.clone();
             attempts.spawn(async move {
                 let is_member = |(fleet, news): &(FleetId, WorldNews)| {
-                    news.record.region_of(*fleet).is_some() && claims(&news.record, world.name())
+                    news.record.region_of(*fleet).is_some() && !is_unused(&news.record)
                 };
                 let check = |contact: &Contact| {
                     contact
@@ -200,11 +207,6 @@ impl Application<'_> {
             warnings,
         })
     }
-}
-
-/// Returns true if a record has a region of this name, and is not a first one that its source may still correct.
-fn claims(record: &WorldRecord, name: &str) -> bool {
-    record.region(name).is_some() && record.serial > 1
 }
 
 /// Admits a fleet at the source, and returns the news for it.
