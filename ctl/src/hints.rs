@@ -5,7 +5,6 @@
 const REGIONAL: &[&str] = &[
     "apply FILE --to",
     "apply regions.toml",
-    "confirm",
     "customer list",
     "diff",
     "experiment",
@@ -16,22 +15,30 @@ const REGIONAL: &[&str] = &[
     "nodes",
     "remove",
     "restore FILE",
-    "rollback",
     "status",
     "top",
 ];
+/// The same for the suggestions that end a trial.
+const OF_TRIAL: &[&str] = &["confirm", "rollback"];
 
 /// Adds `--region` to the suggested commands in a text. Many come from nodes, whose services never see that option.
 pub(crate) fn in_region(region: Option<&str>, text: &str) -> String {
-    let Some(region) = region else {
-        return text.to_owned();
-    };
-    REGIONAL.iter().fold(text.to_owned(), |text, start| {
-        text.replace(
-            &format!("`weir {start}"),
-            &format!("`weir --region {region} {start}"),
-        )
-    })
+    in_status(region, region, text)
+}
+
+/// Does the same for a region's status. A trial ends at the source, unless it is that of the region `with_own_limits`.
+pub(crate) fn in_status(region: Option<&str>, with_own_limits: Option<&str>, text: &str) -> String {
+    let mut text = text.to_owned();
+    for (region, starts) in [(region, REGIONAL), (with_own_limits, OF_TRIAL)] {
+        let Some(region) = region else { continue };
+        for start in starts {
+            text = text.replace(
+                &format!("`weir {start}"),
+                &format!("`weir --region {region} {start}"),
+            );
+        }
+    }
+    text
 }
 
 #[cfg(test)]

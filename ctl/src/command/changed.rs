@@ -18,6 +18,8 @@ pub(super) struct Changed<'c> {
     pub(super) cli: &'c Cli,
     /// `None` if no fleet was changed, as by a dry run or in a file.
     pub(super) subject: Option<Subject>,
+    /// True if the change stays in the region that `--region` names.
+    pub(super) is_regional: bool,
     pub(super) time_limit: Duration,
     /// The consequence in a region that lacks the change, such as "accepts the key".
     pub(super) effect: Option<&'static str>,
@@ -45,6 +47,9 @@ impl<'c> Changed<'c> {
         Self {
             cli,
             subject,
+            // API keys and overrides change only at the source.
+            is_regional: cli.region.is_some()
+                && matches!(subject, Some(Subject::Limits | Subject::Requests)),
             time_limit: cli.timeout,
             effect: None,
             prints_secret: false,
@@ -80,10 +85,7 @@ impl<'c> Changed<'c> {
     }
 
     fn wait(&self) -> Spread {
-        // With `--region`, only a document stays in one region. API keys and overrides change at the source.
-        let is_regional = self.cli.region.is_some()
-            && matches!(self.subject, Some(Subject::Limits | Subject::Requests));
-        let is_worldwide = !is_regional && self.cli.responder.is_in_world();
+        let is_worldwide = !self.is_regional && self.cli.responder.is_in_world();
         let Some(subject) = self.subject.filter(|_| is_worldwide) else {
             return Spread::default();
         };

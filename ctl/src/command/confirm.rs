@@ -36,14 +36,19 @@ pub(super) fn run(cli: &Cli, arguments: &Confirm) -> anyhow::Result<ExitCode> {
     if let Some(trial) = other_trial(cli, document) {
         eprintln!("weir: that was {}; {trial}", document.title());
     }
-    if cli.region.is_some() && world::is_on_trial_at_source(cli, subject_of(document)) {
+    let is_regional = cli.region.is_some() && !world::names_source(cli);
+    if is_regional && world::is_on_trial_at_source(cli, subject_of(document)) {
         eprintln!(
             "weir: warning: the source's revision is still on trial; this region follows its rollback, unless \
              `weir confirm --document {}` keeps it there",
             option_of(document)
         );
     }
-    Changed::new(cli, Some(subject_of(document))).finish(|_| Confirmed { version })
+    let changed = Changed {
+        is_regional,
+        ..Changed::new(cli, Some(subject_of(document)))
+    };
+    changed.finish(|_| Confirmed { version })
 }
 
 fn with_other_trial(cli: &Cli, document: Document, error: anyhow::Error) -> anyhow::Error {

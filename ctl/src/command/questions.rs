@@ -36,7 +36,17 @@ enum NoReply {
     #[error("{0}")]
     NoGate(String),
     #[error("{0}")]
+    OnlyEnvoy(String),
+    #[error("{0}")]
     UnknownAction(String),
+}
+
+/// Returns true if a question has failed because no gate reads a requests file.
+pub(super) fn lacks_gate(error: &anyhow::Error) -> bool {
+    matches!(
+        error.downcast_ref(),
+        Some(NoReply::NoGate(_) | NoReply::OnlyEnvoy(_))
+    )
 }
 
 /// Explains a source of packets, a request or a call.
@@ -132,8 +142,8 @@ fn explain_call(cli: &Cli, action: &str, fields: Vec<String>) -> anyhow::Result<
 
 /// Returns a gate's explanation, with the counters of its worldwide limits in all regions.
 fn explanation(cli: &Cli, question: &Kind) -> anyhow::Result<GateReply> {
-    let mut reply = reply_to(cli, question.clone())?;
-    let counters = world::add_counters(cli, question, &mut reply)?;
+    let own = reply_to(cli, question.clone());
+    let (mut reply, counters) = world::with_counters(cli, question, own)?;
     reply
         .text
         .extend(counters.lines().flat_map(|line| ["\n", line]));
@@ -201,7 +211,7 @@ pub(super) async fn object_on<T: DeserializeOwned>(
         .context("the node's reply is malformed")
 }
 
-async fn reply_on(channel: Channel, kind: Kind) -> anyhow::Result<GateReply> {
+pub(super) async fn reply_on(channel: Channel, kind: Kind) -> anyhow::Result<GateReply> {
     let mut client = QuestionsClient::new(channel).max_decoding_message_size(MAX_REPLY_BYTES);
     let reply = client
         .ask(GateQuestion { kind: Some(kind) })
@@ -217,6 +227,7 @@ async fn reply_on(channel: Channel, kind: Kind) -> anyhow::Result<GateReply> {
         !reply.is_unknown_action,
         NoReply::UnknownAction(reply.error)
     );
+    ensure!(!reply.serves_only_envoy, NoReply::OnlyEnvoy(reply.error));
     ensure!(reply.error.is_empty(), reply.error);
     Ok(reply)
 }

@@ -52,10 +52,8 @@ pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
             _ => status.requests_version,
         };
         let page = summary(&status, requests, output_has_colour());
-        // A trial is confirmed at the source, unless it is the region's own.
-        let named = cli.region.as_deref().filter(|_| status.trial.is_none());
-        let region = named.or(regions.here_with_own_limits());
-        print!("{}{note}", hints::in_region(region, &page));
+        let page = hints::in_status(cli.region.as_deref(), regions.here_with_own_limits(), &page);
+        print!("{page}{note}");
         gates.print_gates();
         gates.print_limits();
         gates.print_error();

@@ -118,6 +118,8 @@ fn resets_need_only_the_regions_with_counters(world: &mut World) {
         by_operator(world).code == Some(0) && by_application() == 200
     });
 
+    a_region_without_counters_asks_the_others(world, &us);
+
     let files = tempfile::tempdir().unwrap();
     let mut for_envoy = world.gate("ap", |gate| {
         for key in ["http.listen", "api.redis", "api.http"] {
@@ -128,13 +130,15 @@ fn resets_need_only_the_regions_with_counters(world: &mut World) {
     });
     for_envoy.wait_until_ready();
     wait_until("a gate without a requests file is asked", || {
-        weir(world.node("ap"), "explain sms customer=acme")
+        weir(world.node("ap"), "explain sms customer=acme --region ap")
             .errors
             .contains("no requests file")
     });
     wait_until("it hinders no reset", || {
         by_operator(world).code == Some(0) && by_application() == 200
     });
+
+    a_region_without_counters_asks_the_others(world, &us);
 
     let mut ap = Gate::beside(world.add_node("ap"), |_| {});
     ap.wait_until_ready();
@@ -148,6 +152,18 @@ fn resets_need_only_the_regions_with_counters(world: &mut World) {
     drop(eu);
     by_operator(world).fails_with("the region eu has not confirmed");
     assert_eq!(by_application(), 503);
+}
+
+fn a_region_without_counters_asks_the_others(world: &World, us: &Gate) {
+    let at_ap = |words| weir(world.node("ap"), words);
+    assert!(take(us, "sms customer=acme cost=7"));
+    at_ap("limits").expect(0, &["WORLDWIDE REQUEST LIMIT", "75 %"]);
+    at_ap("explain sms customer=acme").expect(0, &["the page is that of us", "WORLDWIDE LIMIT"]);
+    let used = || at_ap("customer show acme --json").json()["world"]["limits"][0]["used"].take();
+    assert_eq!(used(), 7);
+    at_ap("limits reset all acme").expect(0, &["limit all for acme", "us      reset"]);
+    assert_eq!(used(), 0);
+    at_ap("limits reset unknown acme").expect(1, &["gate"]);
 }
 
 fn a_link_survives_a_stall_that_ends_other_connections(world: &World) {

@@ -100,9 +100,11 @@ fn every_revision_has_the_present_portion() {
         .apply("us", &limits(100), &["--confirm-within", "10min"])
         .text();
     world.apply("us", &portions(&world, 20), &[]);
-    world.wait_for_status("us", "cannot change yet: revision");
+    for region in ["us", "eu"] {
+        world.wait_for_status(region, "to be confirmed: `weir confirm` keeps it");
+    }
     wait_for_budgets(&world, [5_000, 2_500, 2_500]);
-    weir(&world, "us", "confirm").text();
+    weir(&world, "eu", "confirm --region us").expect(0, &["ap      current"]);
     wait_for_budgets(&world, [2_000, 5_500, 2_500]);
 
     // A trial without worldwide limits delays no portion, and the revision before it has the older one.
@@ -192,6 +194,24 @@ fn the_status_names_a_raised_portion_that_the_limits_lack() {
     wait_for_budgets(&world, [300, 450, 250]);
     world.apply("us", &limits(100), &[]).text();
     world.wait_for_good_status("us");
+}
+
+#[test]
+fn a_removed_region_is_added_again_only_when_it_has_given_up_its_portion() {
+    let world = World::start();
+    let trial = ["--region", "ap", "--confirm-within", "10min"];
+    world.apply("ap", &limits(10), &trial).text();
+    let pair = world.file("us", &[("us", 50), ("eu", 50)]);
+    world.apply("us", &pair, &[]).text();
+    world.wait_for_status("us", "`weir --region ap rollback` ends it");
+    let all = portions(&world, 40);
+    world
+        .apply("us", &all, &[])
+        .fails_with("ap has not yet given up its former portion");
+
+    weir(&world, "ap", "rollback --region ap").text();
+    world.wait_until_settled();
+    world.apply("us", &all, &[]).expect(0, &["ap is added"]);
 }
 
 /// Sends a backup with this record, as a file with a valid checksum would. Returns the node's refusal.

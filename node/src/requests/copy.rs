@@ -171,6 +171,16 @@ impl LocalCopy {
         &self.world
     }
 
+    /// Returns true if the fleet is in a world, and the document in force has a worldwide limit of this name.
+    pub(crate) fn has_worldwide_limit(&self, name: &str) -> bool {
+        let document = self.document.borrow();
+        let mut limits = document
+            .iter()
+            .flat_map(|document| &document.requests.limits);
+        self.world.stored().state.is_some()
+            && limits.any(|limit| limit.is_worldwide && limit.name == name)
+    }
+
     /// Returns the fleet's part of a document's worldwide limits; `None` outside a world. A host that has a world's
     /// document without the record has no places.
     pub(super) fn portion_for(&self, document: &RequestsDocument) -> Option<Portion> {

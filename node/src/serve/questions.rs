@@ -1,6 +1,7 @@
 //! The operators' service for questions that only a gate can answer.
 
 use serde::Serialize;
+use serde_json::json;
 use tokio::task::JoinSet;
 use tonic::{Code, Request, Response, Status};
 use weir_console::Recorder;
@@ -21,12 +22,14 @@ use super::{
     admin::{AdminService, questions_of},
     figures, files,
     gate::GateRelay,
-    regions::is_relayed,
     tail,
 };
-use crate::rpc::{
-    RequestSender,
-    permission::{check_permission, forwarded_request, is_forwarded},
+use crate::{
+    requests::LocalCopy,
+    rpc::{
+        RequestSender,
+        permission::{check_permission, forwarded_request, is_forwarded},
+    },
 };
 
 /// The gRPC service for operators.
@@ -36,6 +39,7 @@ pub struct QuestionsService {
     recorder: Recorder,
     admin: AdminService,
     security: Security,
+    copy: Option<LocalCopy>,
 }
 
 impl QuestionsService {
@@ -45,6 +49,7 @@ impl QuestionsService {
         (relay, recorder): (GateRelay, Recorder),
         request_sender: RequestSender,
         security: Security,
+        copy: Option<LocalCopy>,
     ) -> Self {
         let admin = AdminService::new(request_sender, security.clone());
         Self {
@@ -52,6 +57,7 @@ impl QuestionsService {
             recorder,
             admin,
             security,
+            copy,
         }
     }
 
@@ -59,6 +65,20 @@ impl QuestionsService {
     #[must_use]
     pub fn server(self) -> QuestionsServer<Self> {
         QuestionsServer::new(self).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    }
+
+    /// Returns the name of the limit, if the question is a reset that all regions have to confirm.
+    fn worldwide_limit_to_reset<'q>(&self, question: &'q GateQuestion) -> Option<&'q str> {
+        match question.kind.as_ref()? {
+            // Only other regions send this one.
+            Kind::CallReset(reset) => Some(&reset.limit),
+            Kind::Reset(reset) => {
+                let copy = self.copy.as_ref()?;
+                copy.has_worldwide_limit(&reset.limit)
+                    .then_some(&reset.limit)
+            }
+            _ => None,
+        }
     }
 
     /// Asks the live members, in the order in which they accept a connection, until one has a gate with a requests file.
@@ -79,11 +99,12 @@ impl QuestionsService {
         let mut has_older_members = false;
         let mut of_envoy_gates = Vec::new();
         loop {
-            if is_reset_of_other_region(&request)
+            if let Some(limit) = self.worldwide_limit_to_reset(question)
                 && known_gates(status) == Some(of_envoy_gates.len())
             {
+                let object = json!({ "limit": limit, "existed": false, "worldwide": true });
                 return Ok(Response::new(GateReply {
-                    json: serde_json::json!({ "existed": false }).to_string(),
+                    json: object.to_string(),
                     text: "no gate of this region reads a requests file, so it has no counters"
                         .to_owned(),
                     ..GateReply::default()
@@ -142,14 +163,6 @@ impl Questions for QuestionsService {
             }
             reply => reply.map(Response::new),
         }
-    }
-}
-
-fn is_reset_of_other_region(request: &Request<GateQuestion>) -> bool {
-    match request.get_ref().kind {
-        Some(Kind::CallReset(_)) => true,
-        Some(Kind::Reset(_)) => is_relayed(request),
-        _ => false,
     }
 }
 
@@ -216,6 +229,7 @@ mod tests {
             recorder: Recorder::default(),
             admin: AdminService::new(tokio::sync::mpsc::channel(1).0, Security::Plain),
             security: Security::Plain,
+            copy: None,
         };
         let explain = Kind::Explain(ExplainQuestion::default());
         let call = Kind::Call(CallQuestion::default());

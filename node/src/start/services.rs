@@ -67,7 +67,12 @@ pub(super) fn serve_locally(
 ) -> anyhow::Result<()> {
     let listener = tokio::net::UnixListener::from_std(listener).context("local socket")?;
     tokio::spawn(async move {
-        let questions = QuestionsService::new(traffic, request_sender.clone(), security.clone());
+        let questions = QuestionsService::new(
+            traffic,
+            request_sender.clone(),
+            security.clone(),
+            copy.clone(),
+        );
         let admin = Server::builder()
             .layer(RelayLayer::new(copy.as_ref()))
             .max_concurrent_streams(Some(MAX_CONCURRENT_REQUESTS))
@@ -196,7 +201,12 @@ pub(super) fn serve_fleet(
     let listener = tokio::net::TcpListener::from_std(listener).context("grpc.listen")?;
     let (coordination, inbound) = AttachService::new(streams);
     tokio::spawn(async move {
-        let questions = QuestionsService::new(traffic, request_sender.clone(), security.clone());
+        let questions = QuestionsService::new(
+            traffic,
+            request_sender.clone(),
+            security.clone(),
+            copy.clone(),
+        );
         let mut routes = Routes::builder();
         if let Some(counts) = &counts {
             routes

@@ -121,7 +121,7 @@ fn print(
 
 fn show(cli: &Cli, store: Store<'_>, question: CustomerQuestion) -> anyhow::Result<()> {
     let question = Kind::Customer(question);
-    let mut reply = match store {
+    let own = match store {
         Store::File(_) => {
             let gate = questions::gate_of_file(cli).with_context(|| {
                 format!(
@@ -132,13 +132,13 @@ fn show(cli: &Cli, store: Store<'_>, question: CustomerQuestion) -> anyhow::Resu
             questions::reply_at(cli, &gate, question.clone())
         }
         Store::Fleet(_) => questions::reply_to(cli, question.clone()),
-    }?;
+    };
+    let (reply, counters) = world::with_counters(cli, &question, own)?;
     let report: anyhow::Result<CustomerReport> =
         serde_json::from_str(&reply.json).context("the gate is newer than this `weir`; use --json");
     if let (Store::File(path), Ok(report)) = (store, &report) {
         check_same_limits(path, report)?;
     }
-    let counters = world::add_counters(cli, &question, &mut reply)?;
     if cli.json {
         println!("{}", crate::command::printable_json(&reply.json));
     } else {

@@ -1,5 +1,6 @@
 //! One client's counters in all regions, for `weir explain` and `weir customer show`.
 
+use anyhow::{Context as _, anyhow};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use weir_proto::gate::v1::{GateReply, gate_question::Kind};
@@ -8,7 +9,13 @@ use super::{
     replies::{Replies, missing_lines},
     sums::{Named, Part, Sums},
 };
-use crate::{cli::Cli, command::questions::object_on, number::grouped, table::Align};
+use crate::{
+    cli::Cli,
+    client::cause,
+    command::questions::{lacks_gate, reply_on},
+    number::grouped,
+    table::{Align, printable},
+};
 
 /// The keys that an explanation and a customer's report have in common.
 #[derive(Default, Deserialize)]
@@ -76,35 +83,73 @@ impl Part for Counter {
     }
 }
 
-/// Asks the other regions the question of a reply that has worldwide counters. Adds the key `world` to its object, and
-/// returns the same as text.
-pub(in crate::command) fn add_counters(
+/// A gate's reply, with its worldwide limits.
+#[derive(Clone)]
+struct Counted {
+    reply: GateReply,
+    counters: Vec<Named<Counter>>,
+}
+
+impl Counted {
+    fn of(reply: GateReply) -> anyhow::Result<Self> {
+        let report: Report =
+            serde_json::from_str(&reply.json).context("the gate's reply is malformed")?;
+        Ok(Self {
+            reply,
+            counters: report.counters(),
+        })
+    }
+
+    /// Returns the names of the limits that have a counter for the client.
+    fn names(&self) -> Vec<&str> {
+        let counters = self.counters.iter();
+        let counted = counters.filter(|limit| limit.numbers.capacity.is_some());
+        counted.map(|limit| &*limit.name).collect()
+    }
+}
+
+/// Asks the other regions the question of a reply that has worldwide counters. Returns that reply with the key `world`
+/// in its object, and the same as text. If this region has no gate, the reply is that of another one.
+pub(in crate::command) fn with_counters(
     cli: &Cli,
     question: &Kind,
-    reply: &mut GateReply,
-) -> anyhow::Result<String> {
-    let own = serde_json::from_str::<Report>(&reply.json)
-        .unwrap_or_default()
-        .counters();
-    let counted = own.iter().filter(|limit| limit.numbers.capacity.is_some());
-    let names = Vec::from_iter(counted.map(|limit| &*limit.name));
-    if names.is_empty() {
-        return Ok(String::new());
-    }
+    own: anyhow::Result<GateReply>,
+) -> anyhow::Result<(GateReply, String)> {
+    let has_counters = |counted: &Counted| !counted.names().is_empty();
+    let here = match &own {
+        Ok(reply) => Counted::of(reply.clone()).ok().filter(has_counters).map(Ok),
+        Err(error) => lacks_gate(error).then(|| Err(anyhow!(cause(error)))),
+    };
+    let mut shown = here.iter().flatten().next().cloned();
     let ask = |channel| {
-        let report = object_on(channel, question.clone());
-        async { report.await.map(Report::counters) }
+        let reply = reply_on(channel, question.clone());
+        async { Counted::of(reply.await?) }
     };
-    let Some(Replies { received, missing }) = Replies::complete(cli, own.clone(), ask)? else {
-        return Ok(String::new());
+    let replies = match here.filter(|_| cli.responder.is_in_world()) {
+        Some(here) => Replies::complete(cli, here, ask)?,
+        None => None,
     };
-    let mut sums = Sums::new(&received, Vec::as_slice);
-    sums.retain(&names);
+    let mut received = replies.iter().flat_map(|replies| &replies.received);
+    if shown.is_none()
+        && let Some((region, counted)) = received.find(|(_, counted)| has_counters(counted))
+    {
+        eprintln!(
+            "weir: warning: this region has no gate for requests, so the page is that of {}",
+            printable(region)
+        );
+        shown = Some(counted.clone());
+    }
+    let Some((shown, Replies { received, missing })) = shown.zip(replies) else {
+        return Ok((own?, String::new()));
+    };
+    let mut sums = Sums::new(&received, |counted| &counted.counters);
+    sums.retain(&shown.names());
+    let mut reply = shown.reply;
     let mut object: Map<String, Value> = serde_json::from_str(&reply.json)?;
     object.insert(
         "world".to_owned(),
         json!({ "limits": sums, "missing": missing }),
     );
     reply.json = serde_json::to_string(&object)?;
-    Ok(format!("{sums}{}", missing_lines(&missing)))
+    Ok((reply, format!("{sums}{}", missing_lines(&missing))))
 }

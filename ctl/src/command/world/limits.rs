@@ -41,17 +41,18 @@ struct WithWorld<'a, T> {
 }
 
 impl WorldLimits {
-    /// Asks the other regions, if the responding one has a worldwide limit.
+    /// Asks the other regions, if the responding one has a worldwide limit, or no gate that would list one.
     pub(in crate::command) fn ask(
         cli: &Cli,
         packets: &v1::LimitsReply,
         gates: &Figures,
     ) -> anyhow::Result<Self> {
         let own = Traffic::new(packets, gates);
-        if own.packets.is_empty() && own.requests.is_empty() {
+        let with_gates =
+            !own.requests.is_empty() || gates.limits.is_empty() && cli.responder.is_in_world();
+        if own.packets.is_empty() && !with_gates {
             return Ok(Self(None));
         }
-        let with_gates = !own.requests.is_empty();
         Self::complete(cli, own, with_gates)
     }
 
@@ -67,7 +68,11 @@ impl WorldLimits {
     }
 
     fn complete(cli: &Cli, own: Traffic, with_gates: bool) -> anyhow::Result<Self> {
-        let replies = Replies::complete(cli, own, |channel| Traffic::ask(channel, with_gates))?;
+        let replies = Replies::complete(cli, Ok(own), |channel| Traffic::ask(channel, with_gates))?;
+        let replies = replies.filter(|replies| {
+            let mut all = replies.received.iter().map(|(_, traffic)| traffic);
+            all.any(|traffic| !traffic.packets.is_empty() || !traffic.requests.is_empty())
+        });
         Ok(Self(replies.map(|replies| Summed {
             limits: Sums::new(&replies.received, |traffic| &traffic.packets),
             request_limits: Sums::new(&replies.received, |traffic| &traffic.requests),

@@ -21,7 +21,7 @@ use weir_proto::regions::{
 
 pub(super) use self::{
     apply::apply,
-    counters::add_counters,
+    counters::with_counters,
     limits::{WorldLimits, note_on_packet_limits, note_on_request_limits},
     options::{misuse_of_apply, misuse_of_region},
     regions::Regions,
@@ -45,6 +45,16 @@ pub(super) fn warn_of_missing_source<T>(reply: &Response<T>) {
             "weir: warning: the source {source} is unreachable; this region's copy may lack its latest changes"
         );
     }
+}
+
+/// Returns true if `--region` names the source.
+pub(super) fn names_source(cli: &Cli) -> bool {
+    let views = with_runtime(async {
+        let channel = client::channel(cli, REGION_TIMEOUT).await?.in_region(None);
+        Ok(asking::survey(&channel).await?)
+    });
+    let mut views = views.into_iter().flatten();
+    views.any(|view| view.is_source && cli.region.as_ref() == Some(&view.name))
 }
 
 /// Returns true if the source responds, and has a document on trial.

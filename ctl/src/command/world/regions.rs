@@ -72,7 +72,7 @@ struct Fleet {
 impl Regions {
     /// Returns the regions of the fleet with this status, and adds their problems to it.
     pub(in crate::command) fn beside(cli: &Cli, own: &mut Status) -> Self {
-        if own.zookeeper.is_none() {
+        if !cli.responder.is_in_world() {
             return Self::default();
         }
         let asked = with_runtime(async {
@@ -187,8 +187,12 @@ impl Region {
                 "its documents, API keys or overrides differ from those of the source: {documents}"
             ));
         }
+        let limits = view.copy_of(Subject::Limits);
+        let has_own_limits =
+            view.is_removed || limits.is_some_and(|copy| copy.deviation() == Deviation::OwnFile);
+        let name_if = |is_needed: bool| is_needed.then_some(&*view.name);
         for problem in &mut problems {
-            *problem = hints::in_region((!is_local).then_some(&view.name), problem);
+            *problem = hints::in_status(name_if(!is_local), name_if(has_own_limits), problem);
         }
         Self {
             name: view.name.clone(),
@@ -203,9 +207,7 @@ impl Region {
             state: state(view, &problems),
             is_source: view.is_source,
             documents: documents.to_string(),
-            has_own_limits: view
-                .copy_of(Subject::Limits)
-                .is_some_and(|copy| copy.deviation() == Deviation::OwnFile),
+            has_own_limits,
             fleet: status.and_then(Result::ok).map(|status| Fleet {
                 hosts: status.members.len(),
                 live_hosts: status.members.iter().filter(|member| member.live).count(),

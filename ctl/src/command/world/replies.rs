@@ -31,7 +31,7 @@ impl<T: Send + 'static> Replies<T> {
     /// Adds the replies of the other regions to that of the responding one; `None` with `--region`, and outside a world.
     pub(super) fn complete<F>(
         cli: &Cli,
-        own: T,
+        own: anyhow::Result<T>,
         call: impl Fn(Channel) -> F,
     ) -> anyhow::Result<Option<Self>>
     where
@@ -49,7 +49,7 @@ impl<T: Send + 'static> Replies<T> {
             };
             let others = [&views[..here], &views[here + 1..]].concat();
             let mut results = ask_each(&channel, &others, REGION_TIMEOUT, call).await;
-            results.insert(here, Ok(own));
+            results.insert(here, own);
             let mut replies = Self {
                 received: Vec::new(),
                 missing: Vec::new(),

@@ -27,7 +27,7 @@ pub(in crate::command) fn reset_elsewhere(
     if object["worldwide"] != true {
         return Ok(print(cli, own));
     }
-    let replies = Replies::complete(cli, object.clone(), |channel| {
+    let replies = Replies::complete(cli, Ok(object.clone()), |channel| {
         object_on(channel, question.clone())
     });
     let Some(replies) = replies.context("the key was reset only in this region")? else {
@@ -49,6 +49,11 @@ pub(in crate::command) fn reset_elsewhere(
             },
         ));
     };
+    // Only a gate can read the key, and this region may have none.
+    let mut all = replies.received.iter().map(|(_, reply)| reply);
+    if let Some(of_gate) = all.find(|reply| reply.get("key").is_some()) {
+        object.clone_from(of_gate);
+    }
     if cli.json {
         let regions = replies
             .received

@@ -89,12 +89,16 @@ fn alarm(screen: &Screen) -> Option<(String, Style)> {
     let Some(trial) = overview.trial else {
         return Some((printable(&hint(&trouble_of_gates(screen)?)), theme.bad()));
     };
+    // The screen does not know if the trial is the source's, or the region's own.
+    let remedy = match screen.region {
+        Some(_) => hint("it is confirmed; see `weir status`"),
+        None => "`weir confirm` keeps it".to_owned(),
+    };
     Some((
         format!(
-            "packet limits revision {} is undone in {} unless {} keeps it",
+            "packet limits revision {} is undone in {} unless {remedy}",
             trial.version,
             span(trial.confirm_within_ms),
-            hint("`weir confirm`")
         ),
         theme.warning(),
     ))

@@ -14,5 +14,4 @@ mod own_leader;
 mod service;
 
 pub use link::LinkService;
-pub(super) use operator::is_relayed;
 pub use service::RegionsService;

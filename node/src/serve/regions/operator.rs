@@ -12,7 +12,7 @@ const NAME: &str = "weir-operator-name-bin";
 /// The role of an operator on a local socket, who has all permissions and no certificate.
 const LOCAL: &str = "local";
 
-pub(in crate::serve) fn is_relayed<T>(request: &Request<T>) -> bool {
+pub(super) fn is_relayed<T>(request: &Request<T>) -> bool {
     request.metadata().contains_key(ROLE)
 }
 
