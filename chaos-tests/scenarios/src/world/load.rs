@@ -14,7 +14,7 @@ use weir_model::time::millis;
 use super::{
     limits::{BRIEF, DAILY, PACKETS, Quota, RATE_ROUTE, REQUESTS},
     region::{Portions, Region},
-    running::World,
+    running::{World, poll},
 };
 use crate::{
     clock,
@@ -54,8 +54,6 @@ const PACKET_TOLERANCE: f64 = 0.02;
 const REQUEST_TOLERANCE: f64 = 0.04;
 /// Time after which a raised rate of requests is in use: two fillings, the clocks' skew, and [`RECENT_BINS`].
 const RAISED_AFTER: Duration = Duration::from_secs(15);
-/// Time for all regions to reach their portions, also on a busy machine.
-const REACHED_WITHIN: Duration = Duration::from_secs(60);
 
 /// A request that the service has received.
 struct Served {
@@ -236,7 +234,7 @@ impl Load {
                 && (requests - portion).abs() <= REQUEST_TOLERANCE
         };
         let what = format!("traffic in the portions {portions:?}");
-        clock::wait_for(&what, REACHED_WITHIN, || {
+        poll(&what, || {
             Region::ALL.into_iter().all(has_portion).then_some(())
         })
         .with_context(|| {

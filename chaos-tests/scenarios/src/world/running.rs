@@ -30,7 +30,7 @@ use crate::{
 
 /// Time for a world to reach a state, also on a busy machine.
 const SETTLED_WITHIN: Duration = Duration::from_secs(60);
-/// Pause between two queries of a daemon.
+/// Pause between two checks of such a state.
 const POLL_PAUSE: Duration = Duration::from_millis(200);
 /// The daemons' default session timeout. One busy server of three fleets would let the shortest sessions expire.
 const SESSION: Duration = Duration::from_secs(4);
@@ -316,8 +316,8 @@ impl World {
     }
 }
 
-/// Waits for a condition whose check costs a daemon some work.
-fn poll<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> Result<T> {
+/// Waits for a condition whose check takes enough CPU time to delay the hosts if it ran all the time.
+pub(super) fn poll<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> Result<T> {
     clock::wait_for(what, SETTLED_WITHIN, || {
         let found = condition();
         if found.is_none() {
