@@ -40,7 +40,7 @@ pub(super) fn run(cli: &Cli, arguments: &Confirm) -> anyhow::Result<ExitCode> {
     if is_regional && world::is_on_trial_at_source(cli, subject_of(document)) {
         eprintln!(
             "weir: warning: the source's revision is still on trial; this region follows its rollback, unless \
-             `weir confirm --document {}` keeps it there",
+             `weir confirm --document {}` keeps it in all regions",
             option_of(document)
         );
     }

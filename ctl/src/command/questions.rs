@@ -32,7 +32,7 @@ const MAX_BODY_BYTES: u64 = MAX_MESSAGE_BYTES as u64 - (32 << 10);
 
 /// The reason why a question has no reply, although the node or gate was reached.
 #[derive(Debug, Error)]
-enum NoReply {
+pub(super) enum NoReply {
     #[error("{0}")]
     NoGate(String),
     #[error("{0}")]
@@ -186,7 +186,13 @@ pub(super) fn print(cli: &Cli, reply: &GateReply) -> ExitCode {
 
 /// Returns the reply of a gate.
 pub(super) fn reply_to(cli: &Cli, kind: Kind) -> anyhow::Result<GateReply> {
-    with_runtime(async { reply_on(connect(cli).await?, kind).await })
+    let reply = with_runtime(async { reply_on(connect(cli).await?, kind).await });
+    match reply {
+        Err(error) if lacks_gate(&error) && cli.responder.is_in_world() && cli.region.is_none() => {
+            Err(error.context("name a region that has a gate with --region"))
+        }
+        reply => reply,
+    }
 }
 
 /// Returns the reply of the gate at an address, or of that node's gate.

@@ -177,7 +177,7 @@ fn check_revisions(world: &World) {
     });
     at_eu("confirm --region ap", "").expect(
         0,
-        &["unless `weir confirm --document packets` keeps it there"],
+        &["unless `weir confirm --document packets` keeps it in all regions"],
     );
     at_eu("confirm 2", "").text();
     at_eu("rollback 1", "").expect(0, &["revision 3 is"]);

@@ -158,12 +158,20 @@ fn a_region_without_counters_asks_the_others(world: &World, us: &Gate) {
     let at_ap = |words| weir(world.node("ap"), words);
     assert!(take(us, "sms customer=acme cost=7"));
     at_ap("limits").expect(0, &["WORLDWIDE REQUEST LIMIT", "75 %"]);
-    at_ap("explain sms customer=acme").expect(0, &["the page is that of us", "WORLDWIDE LIMIT"]);
+    at_ap("explain sms customer=acme").expect(
+        0,
+        &[
+            "the page is that of us",
+            "WORLDWIDE LIMIT",
+            "ap runs no gate for requests",
+        ],
+    );
     let used = || at_ap("customer show acme --json").json()["world"]["limits"][0]["used"].take();
     assert_eq!(used(), 7);
     at_ap("limits reset all acme").expect(0, &["limit all for acme", "us      reset"]);
     assert_eq!(used(), 0);
-    at_ap("limits reset unknown acme").expect(1, &["gate"]);
+    at_ap("limits reset all").fails_with("no gate has confirmed the reset");
+    at_ap("limits reset unknown acme").fails_with("a gate with --region");
 }
 
 fn a_link_survives_a_stall_that_ends_other_connections(world: &World) {

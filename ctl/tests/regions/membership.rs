@@ -243,7 +243,9 @@ fn a_removed_source_founds_no_second_world() {
     let world = World::start();
     let former = world.file("us", &World::PORTIONS);
     let pair = world.file("eu", &[("eu", 50), ("ap", 50)]);
-    world.apply("eu", &pair, &[]).expect(0, &["us is removed"]);
+    world
+        .apply("eu", &pair, &[])
+        .expect(0, &["us is removed", "accepts API keys that are revoked"]);
     world.wait_until_settled();
     let is_refused = |cause| {
         for flags in [&[][..], &["--dry-run"], &["--force"]] {
@@ -255,6 +257,18 @@ fn a_removed_source_founds_no_second_world() {
     is_refused("us is no region of the world of eu");
     assert_eq!(held(&world, "us"), Some(0));
     world.heal("us");
+    world.apply("us", &pair, &[]).fails_with("To bring it back");
+    world
+        .apply("eu", &former, &[])
+        .fails_with("keep `source = \"eu\"`");
+
+    world
+        .apply("eu", &world.file("eu", &World::PORTIONS), &[])
+        .text();
+    wait_until("the status only asks it to join", || {
+        let status = world.weir("us", &["status"]).printed();
+        status.contains("region us: it has not joined") && !status.contains("--leave")
+    });
     world.apply("us", &former, &["--force", "--leave"]).text();
     is_refused("would change the world of eu");
 }

@@ -110,7 +110,10 @@ impl World {
                 false => self.view_of(region),
             }
         }));
-        let outside = state.own().is_none().then(|| self.own_view(state));
+        // A fleet that was added again has a row already, which asks it to join.
+        let namesake = state.record().region(self.name());
+        let is_invited = namesake.is_some_and(|region| region.fleet.is_none());
+        let outside = (state.own().is_none() && !is_invited).then(|| self.own_view(state));
         let removed = leaving.map(|region| self.view_of(region)).chain(outside);
         views.extend(removed.map(|view| v1::RegionView {
             is_removed: true,

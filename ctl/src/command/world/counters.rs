@@ -1,6 +1,6 @@
 //! One client's counters in all regions, for `weir explain` and `weir customer show`.
 
-use anyhow::{Context as _, anyhow};
+use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use weir_proto::gate::v1::{GateReply, gate_question::Kind};
@@ -12,7 +12,7 @@ use super::{
 use crate::{
     cli::Cli,
     client::cause,
-    command::questions::{lacks_gate, reply_on},
+    command::questions::{NoReply, lacks_gate, reply_on},
     number::grouped,
     table::{Align, printable},
 };
@@ -118,7 +118,7 @@ pub(in crate::command) fn with_counters(
     let has_counters = |counted: &Counted| !counted.names().is_empty();
     let here = match &own {
         Ok(reply) => Counted::of(reply.clone()).ok().filter(has_counters).map(Ok),
-        Err(error) => lacks_gate(error).then(|| Err(anyhow!(cause(error)))),
+        Err(error) => lacks_gate(error).then(|| Err(NoReply::NoGate(cause(error)).into())),
     };
     let mut shown = here.iter().flatten().next().cloned();
     let ask = |channel| {

@@ -10,7 +10,7 @@ use super::{
 use crate::{
     cli::Cli,
     client::{self, Channel, cause},
-    command::with_runtime,
+    command::{questions::lacks_gate, with_runtime},
     table::printable,
 };
 
@@ -25,6 +25,8 @@ pub(super) struct Replies<T> {
 pub(super) struct Missing {
     pub(super) name: String,
     pub(super) error: String,
+    #[serde(skip)]
+    lacks_gate: bool,
 }
 
 impl<T: Send + 'static> Replies<T> {
@@ -60,6 +62,7 @@ impl<T: Send + 'static> Replies<T> {
                     Err(error) => replies.missing.push(Missing {
                         name: view.name,
                         error: cause(&error),
+                        lacks_gate: lacks_gate(&error),
                     }),
                 }
             }
@@ -70,10 +73,12 @@ impl<T: Send + 'static> Replies<T> {
 
 /// Returns a line for each region that some sums lack, after an empty one.
 pub(super) fn missing_lines(missing: &[Missing]) -> String {
-    let lines = missing.iter().map(|Missing { name, error }| {
-        printable(&format!(
-            "{name} did not respond, and is not in these sums: {error}"
-        )) + "\n"
+    let lines = missing.iter().map(|region| {
+        let Missing { name, error, .. } = region;
+        printable(&match region.lacks_gate {
+            true => format!("{name} runs no gate for requests, and is not in these sums"),
+            false => format!("{name} did not respond, and is not in these sums: {error}"),
+        }) + "\n"
     });
     match missing.is_empty() {
         true => String::new(),

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, bail};
 use serde_json::{Value, json};
 use weir_proto::gate::v1::{GateReply, gate_question::Kind};
 
@@ -51,8 +51,15 @@ pub(in crate::command) fn reset_elsewhere(
     };
     // Only a gate can read the key, and this region may have none.
     let mut all = replies.received.iter().map(|(_, reply)| reply);
-    if let Some(of_gate) = all.find(|reply| reply.get("key").is_some()) {
-        object.clone_from(of_gate);
+    match (
+        all.find(|reply| reply.get("key").is_some()),
+        replies.missing.first(),
+    ) {
+        (Some(of_gate), _) => object.clone_from(of_gate),
+        (None, Some(Missing { name, error, .. })) => {
+            bail!("no gate has confirmed the reset; in the region {name}: {error}")
+        }
+        (None, None) => {}
     }
     if cli.json {
         let regions = replies
@@ -70,7 +77,7 @@ pub(in crate::command) fn reset_elsewhere(
     } else {
         print!("{}", page(&object, &replies));
     }
-    for Missing { name, error } in &replies.missing {
+    for Missing { name, error, .. } in &replies.missing {
         eprintln!(
             "weir: {}",
             printable(&format!(

@@ -109,7 +109,7 @@ impl<'a> Application<'a> {
             "{region} has other data than the source {source}, which replaces them: {}",
             replaced.join(", ")
         );
-        self.forced(loss, "Compare them with `weir diff`, `weir key list` and `weir customer list`, and add them at the source")
+        self.forced(loss, "Compare them with `weir diff`, `weir key list` and `weir customer list`, and add at the source what should stay and was not revoked there")
             .map(Some)
     }
 

@@ -92,6 +92,14 @@ impl Application<'_> {
                 .filter(gains)
                 .map(|region| late_portion(&region.name)),
         );
+        let is_removed =
+            |region: &&Region| after.region(&region.name).is_none() && !gone.contains(region);
+        warnings.extend(before.regions.iter().filter(is_removed).map(|region| {
+            format!(
+                "{} gets no further changes, so it accepts API keys that are revoked from now on; send it no traffic",
+                region.name
+            )
+        }));
         let mut changes = list_changes(before, &self.file);
         changes.extend(gone.iter().map(|region| {
             format!(
@@ -198,7 +206,8 @@ impl Application<'_> {
         let source = &record.source;
         if record.source_fleet().is_none() {
             return Err(Status::failed_precondition(format!(
-                "{source} has to join before it becomes the source"
+                "{source} has to join before it becomes the source; keep `source = {:?}` until then",
+                self.world.name()
             )));
         }
         let Some(contact) = contacts.get(source) else {

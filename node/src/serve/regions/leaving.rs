@@ -74,7 +74,8 @@ impl Application<'_> {
                 "to remove this region, apply the file in another one, or use `--force --leave` if none can be reached any more"
             }
             Some(None) => {
-                "it has no portion now. With --force it leaves for good, and admits the whole of each worldwide limit"
+                "it has no portion now. To bring it back, add it to this file, and apply that in another region and then here. \
+                 With --force it leaves for good, and admits the whole of each worldwide limit"
             }
         };
         Status::failed_precondition(format!(
