@@ -14,6 +14,11 @@ x-logging: &logging
   driver: json-file
   options: { max-size: "1m", max-file: "2" }
 
+# Weights on a machine whose CPUs are all busy; other containers have 1024. The fleet goes first, since a leader
+# that cannot commit in time resigns, and all hosts then fall to their floors.
+x-fleet-weight: &fleet-weight 4096
+x-sender-weight: &sender-weight 256
+
 x-build: &build
   context: ../..
   dockerfile: deploy/container/Dockerfile
@@ -33,6 +38,7 @@ x-weir: &weir
 
 x-zookeeper: &zookeeper
   <<: *service
+  cpu_shares: *fleet-weight
   image: weir-zookeeper:3.8
   # The volumes of earlier images belong to root.
   user: "0:0"
@@ -52,6 +58,7 @@ x-host: &host
 
 x-node: &node
   <<: *weir
+  cpu_shares: *fleet-weight
   # NET_ADMIN attaches Weir to eth0. SYS_ADMIN stands for BPF and PERFMON, which Docker 20.10 does
   # not know; its seccomp filter allows bpf(2) to whoever has it. The others give the sockets their
   # groups, and let the daemon become a user without capabilities.
@@ -63,6 +70,7 @@ x-gate: &gate
   <<: *weir
   entrypoint: ["weir-gate"]
   user: weir-gate
+  cpu_shares: *fleet-weight
   stop_grace_period: 55s
   # All hosts share this machine's CPUs, and a busy gate must not look like a lost one.
   environment: { WEIR_PEERS_TIMEOUT: 5s }
@@ -250,6 +258,7 @@ services:
   demo:
     <<: *script
     entrypoint: ["bash", "/compose/demo.sh"]
+    cpu_shares: *sender-weight
     restart: "no"
     environment:
       USER: demo
@@ -282,6 +291,7 @@ services:
     <<: *script
     profiles: [traffic]
     entrypoint: ["bash", "/traffic.sh"]
+    cpu_shares: *sender-weight
     restart: "no"
     volumes: ["./traffic.sh:/traffic.sh:ro"]
     networks:

@@ -1,9 +1,15 @@
 //! Floods every host while a daemon and then the leader are killed. Receivers in the hosts' containers count
 //! what is admitted.
 
-use std::{fs, sync::Mutex, thread, time::Duration};
+use std::{
+    fs,
+    net::Ipv4Addr,
+    sync::{Mutex, MutexGuard},
+    thread,
+    time::Duration,
+};
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 
 use crate::{
     clock,
@@ -15,11 +21,15 @@ use crate::{
     oracle::{Budget, over_admission},
     receiver::{Receiver, Side},
     series::Series,
+    traffic::{Flow, Generator},
 };
 
 const PORT: u16 = 9_000;
-/// Together the rates are several times the budget, and each is more than a third of it.
-const FLOOD: &str = "docker compose run --detach --name flood traffic --seconds 900 node1=5000 node2=3000 node3=2500";
+const INTERFACE: &str = "eth0";
+const FRAME_BYTES: usize = 60;
+const HOSTS: [&str; 3] = ["host1", "host2", "host3"];
+/// Packets a second to each host. Together they are several times the budget, and each is more than a third of it.
+const RATES: [f64; 3] = [5_000.0, 3_000.0, 2_500.0];
 /// The time over which utilisation is measured.
 const WINDOW_MS: u64 = 3_000;
 /// Interval between two readings, short enough that the receiver's ring does not wrap.
@@ -31,14 +41,29 @@ pub(super) fn run(
     terminal: &mut Terminal,
     kill_leader: impl FnOnce(&mut Terminal) -> Result<()>,
 ) -> Result<Vec<Finding>> {
+    // The service `traffic` would need most of a CPU for these rates.
+    let sender = Container::inspect(sandbox, terminal, "backend")?;
     let mut receivers = Vec::new();
-    for host in ["host1", "host2", "host3"] {
-        let pid = terminal.run(&format!(
-            "docker inspect -f '{{{{.State.Pid}}}}' $(docker compose ps -q {host})"
-        ))?;
-        let network = Namespace::at(host, sandbox.path_outside(&format!("/proc/{pid}/ns/net")));
-        receivers.push(Receiver::attach(&network, "eth0", Side::Admitted, PORT)?);
+    let mut flows = Vec::new();
+    for name in HOSTS {
+        let host = Container::inspect(sandbox, terminal, name)?;
+        receivers.push(Receiver::attach(
+            &host.network,
+            INTERFACE,
+            Side::Admitted,
+            PORT,
+        )?);
+        flows.push(Flow {
+            source_mac: sender.mac,
+            gateway_mac: host.mac,
+            sources: format!("{}/32", sender.address).parse()?,
+            destination: host.address,
+            port: PORT,
+            size: FRAME_BYTES,
+        });
     }
+    let flood = Generator::start(&sender.network, INTERFACE, &flows)?;
+    flood.set_rates(&RATES);
     let watch = Watch {
         receivers: Mutex::new(receivers),
         budget: budget()?,
@@ -47,7 +72,7 @@ pub(super) fn run(
     let mut findings = thread::scope(|scope| {
         let reader = scope.spawn(|| {
             while !stop.is_raised() {
-                watch.admitted()?;
+                watch.read()?;
                 thread::sleep(READING);
             }
             Ok(())
@@ -59,7 +84,12 @@ pub(super) fn run(
             .expect("the reader does not panic")
             .and(played)
     })?;
-    let excess = over_admission(&watch.admitted()?, &watch.budget);
+    drop(flood);
+    watch.read()?;
+    let admitted = Series::total(Vec::from_iter(
+        watch.receivers().iter().map(Receiver::series),
+    ));
+    let excess = over_admission(&admitted, &watch.budget);
     findings.push(Finding::excess("over-admission, throughout", excess));
     Ok(findings)
 }
@@ -69,7 +99,6 @@ fn play(
     watch: &Watch,
     kill_leader: impl FnOnce(&mut Terminal) -> Result<()>,
 ) -> Result<Vec<Finding>> {
-    terminal.run(FLOOD)?;
     let calm = watch.utilisation(terminal, "all well", 0.97)?;
     let leader = wait_for_members(terminal, "node1", 0)?;
     let other = if leader == "node1" { "node2" } else { "node1" };
@@ -81,7 +110,6 @@ fn play(
     kill_leader(terminal)?;
     wait_for_members(terminal, other, 0)?;
     let recovered = watch.utilisation(terminal, "all back again", 0.97)?;
-    terminal.run("docker rm --force flood")?;
     Ok(vec![calm, away, recovered])
 }
 
@@ -116,21 +144,49 @@ fn budget() -> Result<Budget> {
     })
 }
 
+/// A container's place in the fleet's network.
+struct Container {
+    network: Namespace,
+    address: Ipv4Addr,
+    mac: [u8; 6],
+}
+
+impl Container {
+    fn inspect(sandbox: &Sandbox, terminal: &mut Terminal, service: &str) -> Result<Self> {
+        const FORMAT: &str = "{{.State.Pid}}{{range .NetworkSettings.Networks}} {{.IPAddress}} {{.MacAddress}}{{end}}";
+        let output = terminal.run(&format!(
+            "docker inspect -f '{FORMAT}' $(docker compose ps -q {service})"
+        ))?;
+        let [pid, address, mac] = Vec::from_iter(output.split(' '))[..] else {
+            bail!("expected the process and one network of {service}, found {output:?}");
+        };
+        let [_, _, mac @ ..] = u64::from_str_radix(&mac.replace(':', ""), 16)?.to_be_bytes();
+        Ok(Self {
+            network: Namespace::at(
+                service,
+                sandbox.path_outside(&format!("/proc/{pid}/ns/net")),
+            ),
+            address: address.parse()?,
+            mac,
+        })
+    }
+}
+
 struct Watch {
     receivers: Mutex<Vec<Receiver>>,
     budget: Budget,
 }
 
 impl Watch {
-    /// Reads the receivers, and returns all that they have counted.
-    fn admitted(&self) -> Result<Series> {
-        let mut receivers = self.receivers.lock().expect("no reader panics");
-        for receiver in receivers.iter_mut() {
-            receiver.read()?;
-        }
-        Ok(Series::total(
-            receivers.iter().map(Receiver::series).collect::<Vec<_>>(),
-        ))
+    fn receivers(&self) -> MutexGuard<'_, Vec<Receiver>> {
+        self.receivers.lock().expect("no reader panics")
+    }
+
+    fn read(&self) -> Result<()> {
+        let mut receivers = self.receivers();
+        receivers
+            .iter_mut()
+            .try_for_each(|receiver| receiver.read().map(drop))
     }
 
     /// Waits for a window that begins from now on, and in which the fleet admits this part of its budget.
@@ -139,7 +195,9 @@ impl Watch {
         terminal.eventually(|_| {
             let end = clock::this_bin();
             thread::sleep(READING);
-            let used = self.admitted()?.rate(end - WINDOW_MS..end) / self.budget.rate;
+            self.read()?;
+            let rate = |receiver: &Receiver| receiver.series().rate(end - WINDOW_MS..end);
+            let used = self.receivers().iter().map(rate).sum::<f64>() / self.budget.rate;
             let finding =
                 Finding::new(format!("utilisation, {state}"), used, (least, 1.01), "of 1");
             ensure!(finding.holds(), "{}", finding.line().trim());

@@ -1,5 +1,6 @@
 # Prepares the terminal of the Compose test.
 
+echo 0 >~/join-tools
 cd -P ~/checkout
 images=(zookeeper=weir-zookeeper:3.8 prometheus=weir-prometheus:2.42 ratelimit=weir-ratelimit:0.6.0 node=weir:0.6.0)
 
