@@ -16,7 +16,7 @@ pub const CLIENTS: usize = 2;
 #[derive(Debug, Args)]
 pub struct Demo {
     /// Show three regions at real distances instead: one apply, one ban, and a region that is cut off
-    #[arg(long, conflicts_with_all = ["nodes", "seconds", "zookeeper", "out"])]
+    #[arg(long, conflicts_with_all = ["nodes", "seconds", "zookeeper", "out", "without_times"])]
     pub regions: bool,
     /// Number of hosts
     #[arg(long, default_value_t = 3)]
@@ -30,6 +30,9 @@ pub struct Demo {
     /// Directory for the plot
     #[arg(long, default_value = "target/demo")]
     pub out: PathBuf,
+    /// Print times without judging them. Use this on a machine with other work
+    #[arg(long)]
+    pub without_times: bool,
     /// Print one JSON object on standard output; the live view goes to standard error
     #[arg(long)]
     pub json: bool,

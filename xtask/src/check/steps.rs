@@ -164,7 +164,7 @@ pub(super) fn after_tests() -> Vec<Suite> {
             })
         },
         Suite {
-            // Niceness counts only within a cgroup (sched(7)). All containers together weigh as much as one ordinary
+            // Niceness counts only within a cgroup (sched(7)). Docker and its containers weigh as much as one ordinary
             // thread, so compilers and simulations would leave them a fraction of a CPU.
             lanes: Lane::ALL,
             reads: &[
@@ -176,10 +176,10 @@ pub(super) fn after_tests() -> Vec<Suite> {
             ..fleet("containers with Compose", CHAOS, compose)
         },
         Suite {
-            // Its times are checked only on an idle machine.
+            // Its utilisation is checked only on an idle machine.
             lanes: Lane::ALL,
             ..fleet("demonstration, short", CHAOS, || {
-                lab("weir-chaos", &format!("demo --seconds {DEMO_SECONDS}"))
+                lab("weir-chaos", &format!("demo --without-times --seconds {DEMO_SECONDS}"))
             })
         },
     ]

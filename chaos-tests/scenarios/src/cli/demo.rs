@@ -16,6 +16,7 @@ pub(super) fn run(arguments: Demo) -> Result<bool> {
         length: Duration::from_secs(arguments.seconds),
         zookeeper: arguments.zookeeper,
         out: arguments.out,
+        judges_times: !arguments.without_times,
     };
     let figures = demo::run(&options)?;
     if arguments.json {

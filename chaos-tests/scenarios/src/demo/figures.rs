@@ -21,6 +21,7 @@ const WORST_TICKS: f64 = 5.0;
 /// Minimum part of the clients' packets that pass in the flood, in percent.
 const CLIENTS_PASSED: f64 = 99.0;
 /// Part of them, in percent, below which even a slow machine is no excuse. Without `prefer` a third would pass.
+/// Both parts shrink with the utilisation, as when hosts without a processor fall to their floors.
 const CLIENTS_PASSED_IF_SLOW: f64 = 50.0;
 /// Minimum sent part of the requested traffic in every second, for time-dependent figures to be judged. One
 /// stall can spoil a move or a split. Senders catch up 20 ms, so a lower pace means that one stalled for longer.
@@ -34,6 +35,8 @@ const MAX_CPU_WAIT: Duration = Duration::from_millis(400);
 pub(crate) struct Figures {
     /// Evaluation of the receivers' counts.
     pub judgement: Judgement,
+    /// True if times are judged, not only printed.
+    pub judges_times: bool,
     /// Lowest pace of any second.
     pub lowest_pace: f64,
     /// Pace of the last second.
@@ -71,7 +74,7 @@ impl Figures {
             passed,
             CLIENTS_PASSED,
         );
-        clients.judged |= passed < CLIENTS_PASSED_IF_SLOW;
+        clients.judged |= passed < CLIENTS_PASSED_IF_SLOW * self.flood.utilisation;
         vec![
             Finding::excess(
                 "the budget holds: largest excess of any window",
@@ -95,8 +98,9 @@ impl Figures {
     pub(super) fn findings(&self) -> Vec<Finding> {
         let timed = |what, measured, bar, unit| {
             let finding = Finding::new(what, measured, bar, unit);
+            let is_judged = self.kept_pace() && (self.judges_times || !finding.is_time());
             Finding {
-                judged: self.kept_pace() || finding.is_met(),
+                judged: is_judged || finding.is_met(),
                 ..finding
             }
         };
@@ -279,6 +283,7 @@ mod tests {
         change(&mut judgement);
         Figures {
             judgement,
+            judges_times: true,
             lowest_pace: 1.0,
             final_pace: 1.0,
             longest_cpu_wait: Duration::ZERO,
@@ -399,6 +404,32 @@ mod tests {
             passes(|flood| flood.admitted.clients = 3_000.0),
             [false, false]
         );
+        let on_floors = |flood: &mut flood::Judgement| {
+            flood.utilisation = 0.015;
+            flood.admitted.clients = 450.0;
+        };
+        assert_eq!(passes(on_floors), [false, true]);
+        let on_floors_without_preference = |flood: &mut flood::Judgement| {
+            flood.utilisation = 0.015;
+            flood.admitted.clients = 45.0;
+        };
+        assert_eq!(passes(on_floors_without_preference), [false, false]);
+    }
+
+    #[test]
+    fn without_times_only_times_are_excused() {
+        let passes = |change: fn(&mut Judgement)| {
+            Figures {
+                judges_times: false,
+                ..figures(change)
+            }
+            .passed()
+        };
+        assert!(passes(|judged| judged.shifts[0].ticks = Some(9.0)));
+        assert!(passes(|judged| judged.recovery_ms = Some(Some(4_000))));
+        assert!(!passes(|judged| judged.recovery_ms = Some(None)));
+        assert!(!passes(|judged| judged.phases[0].utilisation = Some(0.9)));
+        assert!(!passes(|judged| judged.over_admission = 0.006));
     }
 
     #[test]

@@ -23,7 +23,7 @@ use crate::{
     },
     plot::{self, FloodPlot, Plot},
     progress,
-    stage::{self, Packets, Stage},
+    stage::{self, Moment, Packets, Settling, Stage},
 };
 
 /// Offered traffic, as a multiple of the rate.
@@ -38,6 +38,8 @@ pub(crate) struct Options {
     pub length: Duration,
     pub zookeeper: usize,
     pub out: PathBuf,
+    /// True if times are judged, not only printed.
+    pub judges_times: bool,
 }
 
 /// Runs the demonstration, and removes the fleet. A figure that misses its bar is part of the result, not an
@@ -75,10 +77,11 @@ pub(crate) fn run(options: &Options) -> Result<Figures> {
         .collect();
     let mut view = live::View::new(&names, RATE);
     let mut cpu_waits = CpuWaits::of(fleet.pids().into_iter().flatten());
-    let recording = stage::perform(&mut fleet, &mut stage, &script, |moment| {
+    let show = |moment: &Moment<'_>| {
         cpu_waits.read();
         view.show(moment);
-    });
+    };
+    let recording = stage::perform(&mut fleet, &mut stage, &script, show, |_| true);
     view.close();
     let recording = recording.with_context(|| fleet.logs())?;
     drop(stage);
@@ -95,7 +98,8 @@ pub(crate) fn run(options: &Options) -> Result<Figures> {
     })?;
 
     fs::write(options.out.join("demo.csv"), recording.csv())?;
-    let judgement = stage::judge(&recording, &limit(), &timing);
+    let settling = Settling::new(options.judges_times);
+    let judgement = stage::judge(&recording, &limit(), &timing, settling);
     let picture = options.out.join("demo.svg");
     let title = "Weir: one budget, shared by the hosts where the traffic is";
     let flood_plot = FloodPlot {
@@ -114,6 +118,7 @@ pub(crate) fn run(options: &Options) -> Result<Figures> {
     plot::draw(&plot, &picture)?;
     Ok(Figures {
         judgement,
+        judges_times: options.judges_times,
         lowest_pace: recording.lowest_pace(),
         final_pace: recording.final_pace(),
         longest_cpu_wait: cpu_waits.longest,

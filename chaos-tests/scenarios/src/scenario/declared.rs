@@ -6,6 +6,7 @@ use anyhow::Result;
 
 use super::{
     expect::{self, Expect},
+    options::Options,
     quotas, recovery,
     testbed::{self, Needs, Testbed},
 };
@@ -14,7 +15,7 @@ use crate::{
     finding::Finding,
     fleet::DaemonResources,
     progress,
-    stage::{Judgement, Recording, Script},
+    stage::{Judgement, Recording, Script, Settling},
 };
 
 /// A declared scenario.
@@ -50,22 +51,29 @@ impl Declared {
         &self,
         there: &mut Option<Testbed>,
         directory: &Path,
+        options: &Options,
     ) -> Result<PlayedScenario> {
+        let settling = Settling::new(options.judges_times);
         let found = there.take();
         let mut testbed = Testbed::for_needs(found, &self.needs)?;
         let requests = testbed
             .quotas
             .as_mut()
             .map(|quotas| quotas.begin(&testbed.fleet));
-        let recording = progress::step("playing", || testbed.play(&self.script))?;
+        let recording = progress::step("playing", || testbed.play(&self.script, settling))?;
         let requests = requests.map(|(customers, load)| (customers, load.finish()));
         let recovery = progress::step("recovery", || testbed.check_recovery())?;
         let timing = testbed.fleet.timing;
         let running =
             (0..self.needs.hosts).filter_map(|host| testbed.fleet.daemon_resources(host).ok());
         let held = running.collect();
-        let (judgement, mut findings) =
-            expect::judge(&recording, &testbed::limit(), &timing, &self.expects);
+        let (judgement, mut findings) = expect::judge(
+            &recording,
+            &testbed::limit(),
+            &timing,
+            settling,
+            &self.expects,
+        );
         // These depend on the machine's speed as much as the figures of packets do.
         let judged = findings.iter().all(|finding| finding.judged);
         let mut timed = Vec::from_iter(recovery);

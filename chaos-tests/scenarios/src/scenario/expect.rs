@@ -13,7 +13,7 @@ use crate::{
     series::{Bin, Series},
     stage::{
         self, Episode, FULLY_IN_USE, Fault, Judgement, LimitUnderTest, MIN_PACE, Recording,
-        TimelineEvent,
+        Settling, TimelineEvent,
     },
 };
 
@@ -90,9 +90,10 @@ pub(super) fn judge(
     recording: &Recording,
     limit: &LimitUnderTest,
     timing: &Timing,
+    settling: Settling,
     expected: &[Expect],
 ) -> (Judgement, Vec<Finding>) {
-    let judgement = stage::judge(recording, limit, timing);
+    let judgement = stage::judge(recording, limit, timing, settling);
     let examiner = Evaluation {
         recording,
         limit,

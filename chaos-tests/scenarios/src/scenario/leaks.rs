@@ -129,7 +129,12 @@ mod tests {
     fn run(name: &'static str, descriptors: usize, resident_kib: u64) -> Report {
         let recording = Recording::default();
         let limit = crate::scenario::testbed::limit();
-        let judgement = stage::judge(&recording, &limit, &crate::fleet::Timing::default());
+        let judgement = stage::judge(
+            &recording,
+            &limit,
+            &crate::fleet::Timing::default(),
+            stage::Settling::InTime,
+        );
         let held = vec![DaemonResources {
             resident_kib,
             descriptors,

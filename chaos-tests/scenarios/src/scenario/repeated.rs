@@ -29,7 +29,7 @@ pub(super) fn play(
     let mut all = Vec::new();
     let mut last = None;
     for number in 1..=options.events {
-        let played = declared.play(there, directory)?;
+        let played = declared.play(there, directory, options)?;
         let recovery = find(&played.findings, figure::RECOVERY).and_then(|found| found.measured);
         let shown = recovery.map_or("not measured".to_owned(), |ms| format!("{ms:.0} ms"));
         progress::note(&format!("{number} of {}: {shown}", options.events));

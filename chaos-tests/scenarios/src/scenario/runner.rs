@@ -71,7 +71,7 @@ impl Scenario {
         };
         let (mut findings, played) = match self.kind {
             Kind::Declared(declare) => {
-                let played = declared(declare).play(there, directory)?;
+                let played = declared(declare).play(there, directory, options)?;
                 (played.findings.clone(), Some(played))
             }
             Kind::Repeated(declare) => {

@@ -16,7 +16,7 @@ use crate::{
     interrupt,
     oracle::Budget,
     progress,
-    stage::{self, HotSource, LimitUnderTest, Packets, Recording, Script, Stage},
+    stage::{self, HotSource, LimitUnderTest, Packets, Recording, Script, Settling, Stage},
 };
 
 /// Rate of the strict limit for the flood, in packets per second for the whole fleet.
@@ -168,8 +168,8 @@ impl Testbed {
         }
     }
 
-    /// Plays a script.
-    pub(super) fn play(&mut self, script: &Script) -> Result<Recording> {
+    /// Plays a script. If settle intervals wait for the fleet, so does the end of the run.
+    pub(super) fn play(&mut self, script: &Script, settling: Settling) -> Result<Recording> {
         self.is_fresh = false;
         let mut stage = Stage::set(&self.fleet.plan, &packets()?)?;
         if self.needs.flows > 0 {
@@ -178,7 +178,11 @@ impl Testbed {
         if self.needs.keys {
             stage.add_keys(&self.fleet.plan, &hot_sources()?, FRAME_BYTES)?;
         }
-        let recording = stage::perform(&mut self.fleet, &mut stage, script, |_| ())
+        let timing = self.fleet.timing;
+        let may_end = |recording: &Recording| {
+            settling == Settling::InTime || stage::has_settled(recording, &limit(), &timing)
+        };
+        let recording = stage::perform(&mut self.fleet, &mut stage, script, |_| (), may_end)
             .with_context(|| self.fleet.logs())?;
         self.is_fresh = self.needs.waiting == 0 && !script.is_for_good();
         Ok(recording)

@@ -5,7 +5,7 @@ use std::ops::Range;
 use super::{
     fault::Fault,
     recording::{LimitUnderTest, Recording, TimelineEvent},
-    settle::{self, SettleInterval},
+    settle::{self, SettleInterval, Settling},
 };
 use crate::{
     fleet::Timing,
@@ -20,6 +20,8 @@ use crate::{
 const MIN_CALM: u64 = 1_000;
 /// Part of the optimum from which the budget counts as fully in use.
 pub(crate) const FULLY_IN_USE: f64 = 0.97;
+/// Number of ticks for which the budget must be in use to end a settle interval that waits for it.
+const TICKS_IN_USE: u64 = 3;
 /// Offered packets in a tick below which a host counts as idle.
 const IDLE_RATE: f64 = 1.0;
 
@@ -75,14 +77,22 @@ pub(crate) struct ShiftJudgement {
 }
 
 /// Evaluates a run.
-pub(crate) fn judge(recording: &Recording, limit: &LimitUnderTest, timing: &Timing) -> Judgement {
-    Judge {
-        recording,
-        limit,
-        timing,
-        tick: bins(timing.tick),
-    }
-    .judge()
+pub(crate) fn judge(
+    recording: &Recording,
+    limit: &LimitUnderTest,
+    timing: &Timing,
+    settling: Settling,
+) -> Judgement {
+    Judge::new(recording, limit, timing).judge(settling)
+}
+
+/// Returns whether the budget has been in use since the last settle interval of a run.
+pub(crate) fn has_settled(recording: &Recording, limit: &LimitUnderTest, timing: &Timing) -> bool {
+    let judge = Judge::new(recording, limit, timing);
+    let phases = judge.phases();
+    let intervals = judge.settle_intervals(&phases, Settling::InTime);
+    let last = intervals.iter().map(|settle| settle.bins.end).max();
+    last.is_none_or(|end| judge.first_use(&phases, end).is_some())
 }
 
 fn bins(duration: std::time::Duration) -> u64 {
@@ -103,12 +113,20 @@ struct Phase<'a> {
     bins: Range<Bin>,
 }
 
-impl Judge<'_> {
-    fn judge(&self) -> Judgement {
+impl<'a> Judge<'a> {
+    fn new(recording: &'a Recording, limit: &'a LimitUnderTest, timing: &'a Timing) -> Self {
+        Self {
+            recording,
+            limit,
+            timing,
+            tick: bins(timing.tick),
+        }
+    }
+
+    fn judge(&self, settling: Settling) -> Judgement {
         let (offered, admitted) = (self.recording.offered(), self.recording.admitted());
         let phases = self.phases();
-        let starts: Vec<Bin> = phases.iter().map(|phase| phase.bins.start).collect();
-        let settle = settle::intervals(self.recording, self.timing, &starts);
+        let settle = self.settle_intervals(&phases, settling);
         let intervals: Vec<Range<Bin>> = settle.iter().map(|settle| settle.bins.clone()).collect();
         let whole = phases.first().map_or(0, |phase| phase.bins.start)..self.recording.end;
         let mut sum = Utilised::default();
@@ -140,6 +158,45 @@ impl Judge<'_> {
             pace: self.recording.pace(),
             leader_changes: self.recording.leader_changes(),
         }
+    }
+
+    fn settle_intervals(&self, phases: &[Phase<'_>], settling: Settling) -> Vec<SettleInterval> {
+        let starts: Vec<Bin> = phases.iter().map(|phase| phase.bins.start).collect();
+        let mut intervals = settle::intervals(self.recording, self.timing, &starts);
+        if settling == Settling::UntilInUse {
+            for SettleInterval { bins, .. } in &mut intervals {
+                bins.end = self.first_use(phases, bins.end).unwrap_or(bins.end);
+            }
+        }
+        intervals
+    }
+
+    /// Returns the first time since `from` at which the budget is in use, or `None` if there is none before the
+    /// next action.
+    fn first_use(&self, phases: &[Phase<'_>], from: Bin) -> Option<Bin> {
+        let phase = phases.iter().find(|phase| phase.bins.contains(&from))?;
+        let actions = self.recording.events.iter().map(|event| event.bin);
+        let end = actions
+            .filter(|bin| *bin > from)
+            .fold(phase.bins.end, Bin::min);
+        let (offered, admitted) = (self.recording.offered(), self.recording.admitted());
+        let usable = self.usable(phase);
+        let length = TICKS_IN_USE * self.tick;
+        let mut starts = (from..=end.checked_sub(length)?).step_by(self.tick as usize);
+        starts.find(|&start| {
+            let window = start..start + length;
+            let used = utilisation(&offered, &admitted, usable, window, self.tick, &[]);
+            used.ratio().is_some_and(|part| part >= FULLY_IN_USE)
+        })
+    }
+
+    /// Returns the rate of a phase, less the floors of its idle hosts.
+    fn usable(&self, phase: &Phase<'_>) -> f64 {
+        let idle = phase.rates.iter().filter(|&&rate| rate < IDLE_RATE).count();
+        // Floors are a part of the rate.
+        let initial = self.limit.budget.rate;
+        let rate = self.recording.rate_at(phase.bins.start, initial);
+        rate - self.limit.floor * rate / initial * idle as f64
     }
 
     /// Returns the intervals with constant traffic and a constant budget.
@@ -182,11 +239,7 @@ impl Judge<'_> {
         admitted: &Series,
     ) -> (Utilised, PhaseJudgement) {
         let hosts = &self.recording.hosts;
-        let idle = phase.rates.iter().filter(|&&rate| rate < IDLE_RATE).count();
-        // Floors are a part of the rate.
-        let initial = self.limit.budget.rate;
-        let rate = self.recording.rate_at(phase.bins.start, initial);
-        let usable = rate - self.limit.floor * rate / initial * idle as f64;
+        let usable = self.usable(phase);
         let utilised = utilisation(
             offered,
             admitted,

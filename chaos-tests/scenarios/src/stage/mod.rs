@@ -15,10 +15,11 @@ mod watch;
 pub(crate) use self::{
     classes::ClassReceivers,
     fault::{Fault, Party, Server, TargetHost},
-    judge::{FULLY_IN_USE, Judgement, PhaseJudgement, judge},
+    judge::{FULLY_IN_USE, Judgement, PhaseJudgement, has_settled, judge},
     keys::HotSource,
     perform::{Moment, perform},
     recording::{DaemonSample, Episode, Event, LimitUnderTest, MIN_PACE, Recording, TimelineEvent},
     script::Script,
+    settle::Settling,
     traffic::{Packets, Stage},
 };

@@ -21,6 +21,8 @@ use crate::{
 
 /// Delay of the view, since the newest bins may still change.
 const LAG_BINS: u64 = 30;
+/// Maximum time by which a run outlasts its script. The recording ends then, however the fleet is doing.
+const MAX_OVERTIME_BINS: u64 = 30_000;
 
 /// State of a run in one tick, for a view.
 #[derive(Debug)]
@@ -37,12 +39,14 @@ pub(crate) struct Moment<'a> {
     pub admitted: Vec<f64>,
 }
 
-/// Plays `script`, passes each tick to `view`, and returns the recording.
+/// Plays `script`, passes each tick to `view`, and returns the recording. The last traffic goes on until
+/// `may_end` accepts the recording.
 pub(crate) fn perform(
     fleet: &mut Fleet,
     stage: &mut Stage,
     script: &Script,
     mut view: impl FnMut(&Moment<'_>),
+    may_end: impl Fn(&Recording) -> bool,
 ) -> Result<Recording> {
     let is_of_servers = |(_, action): &(Duration, Action)| matches!(action, Action::Begin { fault, .. } if fault.is_of_servers());
     let asks_servers = script.actions.iter().any(is_of_servers);
@@ -78,10 +82,18 @@ pub(crate) fn perform(
         let next_action = todo.peek().map_or(end, |(time, _)| begin + bins(*time));
         clock::sleep_until(next_action.min(next_view).min(end));
     }
-    stage.shape(&vec![0.0; fleet.plan.hosts.len()]);
-    clock::sleep_until(end + 2 * LAG_BINS);
-    stage.read()?;
-    Ok(player.recording(fleet, stage, end, &watch))
+    let mut last = end;
+    loop {
+        clock::sleep_until(last + 2 * LAG_BINS);
+        interrupt::check()?;
+        stage.read()?;
+        let recording = player.recording(fleet, stage, last, &watch);
+        if last >= end + MAX_OVERTIME_BINS || may_end(&recording) {
+            stage.shape(&vec![0.0; fleet.plan.hosts.len()]);
+            return Ok(recording);
+        }
+        last = clock::this_bin() + tick;
+    }
 }
 
 fn bins(duration: Duration) -> u64 {
@@ -202,7 +214,7 @@ impl Player {
         });
     }
 
-    fn recording(self, fleet: &Fleet, stage: &Stage, end: Bin, watch: &Watch) -> Recording {
+    fn recording(&self, fleet: &Fleet, stage: &Stage, end: Bin, watch: &Watch) -> Recording {
         let counted = stage.offered().zip(stage.admitted()).zip(stage.flows());
         let hosts = fleet.plan.hosts.iter().zip(counted).enumerate();
         Recording {
@@ -215,7 +227,7 @@ impl Player {
                     keys: stage.keys(host).cloned().collect(),
                 })
                 .collect(),
-            events: self.events,
+            events: self.events.clone(),
             leaders: watch.leaders(),
             samples: watch.samples(),
             served: watch.served(),

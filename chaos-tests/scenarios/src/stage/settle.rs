@@ -18,6 +18,25 @@ use crate::{
 /// Ticks after a change of traffic without judged utilisation.
 const SETTLE_TICKS: u64 = 5;
 
+/// The rule for the end of a settle interval.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Settling {
+    /// It ends at the time that Weir promises, so utilisation also judges the speed of a recovery.
+    InTime,
+    /// It goes on until the budget is in use, if that happens before the next action of the script.
+    UntilInUse,
+}
+
+impl Settling {
+    pub(crate) const fn new(judges_times: bool) -> Self {
+        if judges_times {
+            Self::InTime
+        } else {
+            Self::UntilInUse
+        }
+    }
+}
+
 /// An interval without judged utilisation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SettleInterval {

@@ -65,7 +65,12 @@ fn admit(recording: &mut Recording, host: usize, per_second: u64, bins: Range<Bi
 
 /// Returns the findings that miss their bars.
 fn missed(recording: &Recording, expected: &[Expect]) -> Vec<String> {
-    let (_, findings) = judge(recording, &testbed::limit(), &Timing::default(), expected);
+    missed_with(Settling::InTime, recording, expected)
+}
+
+fn missed_with(settling: Settling, recording: &Recording, expected: &[Expect]) -> Vec<String> {
+    let (limit, timing) = (testbed::limit(), Timing::default());
+    let (_, findings) = judge(recording, &limit, &timing, settling, expected);
     let missed = findings.into_iter().filter(|found| !found.holds());
     missed.map(|found| found.what).collect()
 }
@@ -164,6 +169,49 @@ fn recovery_is_measured_from_the_quorum() {
         one_goes_on[0].starts_with("all hosts: time until"),
         "{one_goes_on:?}"
     );
+}
+
+#[test]
+fn without_times_a_recovery_may_be_late_but_must_be_complete() {
+    // The settle interval of this fault ends at about 5,500.
+    let killed = Fault::Killed(TargetHost::Leader);
+    let on_floor = |gaps: &[(Bin, Bin)]| {
+        let mut recording = hit(fleet(), &killed, &[0], 2_000..3_000);
+        for &(from, to) in gaps {
+            admit(&mut recording, 0, FLOOR, from..to);
+        }
+        recording
+    };
+    // The results with and without times, and whether the run may end.
+    let results = |recording: &Recording| {
+        let passes =
+            |settling| missed_with(settling, recording, &[Expect::Utilisation(0.97)]).is_empty();
+        let has_settled = stage::has_settled(recording, &testbed::limit(), &Timing::default());
+        (
+            passes(Settling::InTime),
+            passes(Settling::UntilInUse),
+            has_settled,
+        )
+    };
+    assert_eq!(results(&on_floor(&[(2_000, 5_000)])), (true, true, true));
+    let late = on_floor(&[(2_000, 9_000)]);
+    assert_eq!(results(&late), (false, true, true));
+    let never = on_floor(&[(2_000, LENGTH)]);
+    assert_eq!(results(&never), (false, false, false));
+    let relapse = on_floor(&[(2_000, 7_000), (8_000, 12_000)]);
+    assert_eq!(results(&relapse), (false, false, true));
+    let healed_by_the_next_fault = hit(late, &killed, &[0], 8_500..9_000);
+    assert_eq!(results(&healed_by_the_next_fault), (false, false, true));
+}
+
+#[test]
+fn without_times_faults_without_effect_still_have_no_interval() {
+    let upgraded = Fault::Upgraded(TargetHost::Leader);
+    let mut recording = hit(fleet(), &upgraded, &[0], 2_000..2_100);
+    admit(&mut recording, 0, FLOOR, 2_000..5_000);
+    let bars = [Expect::Utilisation(0.97)];
+    let missed = missed_with(Settling::UntilInUse, &recording, &bars);
+    assert_eq!(missed, [figure::UTILISATION]);
 }
 
 #[test]
