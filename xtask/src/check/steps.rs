@@ -179,7 +179,10 @@ pub(super) fn after_tests() -> Vec<Suite> {
             // Its utilisation is checked only on an idle machine.
             lanes: Lane::ALL,
             ..fleet("demonstration, short", CHAOS, || {
-                lab("weir-chaos", &format!("demo --without-times --seconds {DEMO_SECONDS}"))
+                lab(
+                    "weir-chaos",
+                    &format!("demo --without-times --seconds {DEMO_SECONDS}"),
+                )
             })
         },
     ]

@@ -21,8 +21,10 @@ const WORST_TICKS: f64 = 5.0;
 /// Minimum part of the clients' packets that pass in the flood, in percent.
 const CLIENTS_PASSED: f64 = 99.0;
 /// Part of them, in percent, below which even a slow machine is no excuse. Without `prefer` a third would pass.
-/// Both parts shrink with the utilisation, as when hosts without a processor fall to their floors.
+/// It shrinks with the utilisation, since hosts without a processor fall to their floors.
 const CLIENTS_PASSED_IF_SLOW: f64 = 50.0;
+/// Part of the budget that the hosts admit at least, even on their floors.
+const LEAST_UTILISATION: f64 = 0.01;
 /// Minimum sent part of the requested traffic in every second, for time-dependent figures to be judged. One
 /// stall can spoil a move or a split. Senders catch up 20 ms, so a lower pace means that one stalled for longer.
 const MIN_PACE_OF_A_SECOND: f64 = 0.98;
@@ -74,7 +76,8 @@ impl Figures {
             passed,
             CLIENTS_PASSED,
         );
-        clients.judged |= passed < CLIENTS_PASSED_IF_SLOW * self.flood.utilisation;
+        let utilisation = self.flood.utilisation.max(LEAST_UTILISATION);
+        clients.judged |= passed < CLIENTS_PASSED_IF_SLOW * utilisation;
         vec![
             Finding::excess(
                 "the budget holds: largest excess of any window",
@@ -98,9 +101,10 @@ impl Figures {
     pub(super) fn findings(&self) -> Vec<Finding> {
         let timed = |what, measured, bar, unit| {
             let finding = Finding::new(what, measured, bar, unit);
-            let is_judged = self.kept_pace() && (self.judges_times || !finding.is_time());
+            // A time that is missing means that the event never came.
+            let is_excused = !self.judges_times && finding.is_time() && finding.measured.is_some();
             Finding {
-                judged: is_judged || finding.is_met(),
+                judged: self.kept_pace() && !is_excused || finding.is_met(),
                 ..finding
             }
         };
@@ -414,6 +418,11 @@ mod tests {
             flood.admitted.clients = 45.0;
         };
         assert_eq!(passes(on_floors_without_preference), [false, false]);
+        let all_dropped = |flood: &mut flood::Judgement| {
+            flood.utilisation = 0.0;
+            flood.admitted.clients = 0.0;
+        };
+        assert_eq!(passes(all_dropped), [false, false]);
     }
 
     #[test]
@@ -428,6 +437,7 @@ mod tests {
         assert!(passes(|judged| judged.shifts[0].ticks = Some(9.0)));
         assert!(passes(|judged| judged.recovery_ms = Some(Some(4_000))));
         assert!(!passes(|judged| judged.recovery_ms = Some(None)));
+        assert!(!passes(|judged| judged.shifts[0].ticks = None));
         assert!(!passes(|judged| judged.phases[0].utilisation = Some(0.9)));
         assert!(!passes(|judged| judged.over_admission = 0.006));
     }

@@ -20,8 +20,8 @@ use crate::{
 const MIN_CALM: u64 = 1_000;
 /// Part of the optimum from which the budget counts as fully in use.
 pub(crate) const FULLY_IN_USE: f64 = 0.97;
-/// Number of ticks for which the budget must be in use to end a settle interval that waits for it.
-const TICKS_IN_USE: u64 = 3;
+/// Minimum length of a run after a late recovery, in which a relapse would show.
+const MIN_AFTER_LATE_RECOVERY: u64 = 3_000;
 /// Offered packets in a tick below which a host counts as idle.
 const IDLE_RATE: f64 = 1.0;
 
@@ -86,13 +86,17 @@ pub(crate) fn judge(
     Judge::new(recording, limit, timing).judge(settling)
 }
 
-/// Returns whether the budget has been in use since the last settle interval of a run.
+/// Returns whether the budget was in use again after the last settle interval of a run, and enough time has
+/// followed to judge it.
 pub(crate) fn has_settled(recording: &Recording, limit: &LimitUnderTest, timing: &Timing) -> bool {
     let judge = Judge::new(recording, limit, timing);
     let phases = judge.phases();
     let intervals = judge.settle_intervals(&phases, Settling::InTime);
     let last = intervals.iter().map(|settle| settle.bins.end).max();
-    last.is_none_or(|end| judge.first_use(&phases, end).is_some())
+    last.is_none_or(|end| {
+        let recovered = judge.first_use(&phases, end);
+        recovered.is_some_and(|bin| bin == end || bin + MIN_AFTER_LATE_RECOVERY <= recording.end)
+    })
 }
 
 fn bins(duration: std::time::Duration) -> u64 {
@@ -171,8 +175,8 @@ impl<'a> Judge<'a> {
         intervals
     }
 
-    /// Returns the first time since `from` at which the budget is in use, or `None` if there is none before the
-    /// next action.
+    /// Returns the first time since `from` from which the budget is in use for [`MIN_CALM`], or `None` if there
+    /// is none before the next action.
     fn first_use(&self, phases: &[Phase<'_>], from: Bin) -> Option<Bin> {
         let phase = phases.iter().find(|phase| phase.bins.contains(&from))?;
         let actions = self.recording.events.iter().map(|event| event.bin);
@@ -181,10 +185,9 @@ impl<'a> Judge<'a> {
             .fold(phase.bins.end, Bin::min);
         let (offered, admitted) = (self.recording.offered(), self.recording.admitted());
         let usable = self.usable(phase);
-        let length = TICKS_IN_USE * self.tick;
-        let mut starts = (from..=end.checked_sub(length)?).step_by(self.tick as usize);
+        let mut starts = (from..=end.checked_sub(MIN_CALM)?).step_by(self.tick as usize);
         starts.find(|&start| {
-            let window = start..start + length;
+            let window = start..start + MIN_CALM;
             let used = utilisation(&offered, &admitted, usable, window, self.tick, &[]);
             used.ratio().is_some_and(|part| part >= FULLY_IN_USE)
         })

@@ -86,6 +86,9 @@ pub(crate) fn perform(
     loop {
         clock::sleep_until(last + 2 * LAG_BINS);
         interrupt::check()?;
+        if let Some(how) = fleet.exited_daemon() {
+            bail!(how);
+        }
         stage.read()?;
         let recording = player.recording(fleet, stage, last, &watch);
         if last >= end + MAX_OVERTIME_BINS || may_end(&recording) {

@@ -198,7 +198,11 @@ fn without_times_a_recovery_may_be_late_but_must_be_complete() {
     assert_eq!(results(&late), (false, true, true));
     let never = on_floor(&[(2_000, LENGTH)]);
     assert_eq!(results(&never), (false, false, false));
-    let relapse = on_floor(&[(2_000, 7_000), (8_000, 12_000)]);
+    let brief_return = on_floor(&[(2_000, 9_000), (9_500, LENGTH)]);
+    assert_eq!(results(&brief_return), (false, false, false));
+    let too_recent = on_floor(&[(2_000, 14_000)]);
+    assert_eq!(results(&too_recent), (false, true, false));
+    let relapse = on_floor(&[(2_000, 7_000), (8_500, 12_000)]);
     assert_eq!(results(&relapse), (false, false, true));
     let healed_by_the_next_fault = hit(late, &killed, &[0], 8_500..9_000);
     assert_eq!(results(&healed_by_the_next_fault), (false, false, true));
