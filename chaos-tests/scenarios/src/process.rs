@@ -172,13 +172,22 @@ mod tests {
     }
 
     #[test]
-    fn memory_and_cpu_time_of_this_process_are_read() {
-        let own = process::id();
-        // Other tests run at the same time.
-        let resident = memory_kib(own, "VmRSS").unwrap();
-        assert!(resident > 0 && memory_kib(own, "VmHWM").unwrap() >= resident);
-        assert!(memory_kib(own, "VmNothing").is_err());
-        assert!(thread_time(own).unwrap() > Duration::ZERO);
+    fn memory_and_cpu_time_of_a_process_are_read() {
+        // The kernel's peak is approximate, and can shrink in a process that frees memory, as other tests do here.
+        let mut shell = Command::new("sh");
+        shell.args(["-c", "echo; read line"]);
+        let mut idle = shell
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        idle.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+        let resident = memory_kib(idle.id(), "VmRSS").unwrap();
+        assert!(resident > 0 && memory_kib(idle.id(), "VmHWM").unwrap() >= resident);
+        assert!(memory_kib(idle.id(), "VmNothing").is_err());
+        assert!(thread_time(process::id()).unwrap() > Duration::ZERO);
+        // This closes the shell's input.
+        idle.wait().unwrap();
     }
 
     #[test]
