@@ -416,10 +416,7 @@ impl Evaluation<'_> {
 
     /// Returns the current budget less the floors of idle members.
     fn usable(&self, at: Bin) -> f64 {
-        let idle = self.rates(at).iter().filter(|rate| **rate < 1.0).count();
-        let initial = self.limit.budget.rate;
-        let rate = self.recording.rate_at(at, initial);
-        rate - self.limit.floor * rate / initial * idle as f64
+        stage::usable_rate(self.recording, self.limit, self.rates(at), at)
     }
 
     /// Returns the ticks until all shares are at their optimum. The measurement ends at the first event after

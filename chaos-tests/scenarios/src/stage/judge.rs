@@ -99,6 +99,20 @@ pub(crate) fn has_settled(recording: &Recording, limit: &LimitUnderTest, timing:
     })
 }
 
+/// Returns the limit's rate at a time, less the floors of the hosts that are idle under the `offered` rates.
+pub(crate) fn usable_rate(
+    recording: &Recording,
+    limit: &LimitUnderTest,
+    offered: &[f64],
+    at: Bin,
+) -> f64 {
+    let idle = offered.iter().filter(|&&rate| rate < IDLE_RATE).count();
+    // Floors are a part of the rate.
+    let initial = limit.budget.rate;
+    let rate = recording.rate_at(at, initial);
+    rate - limit.floor * rate / initial * idle as f64
+}
+
 fn bins(duration: std::time::Duration) -> u64 {
     u64::try_from(duration.as_millis()).expect("timings are short")
 }
@@ -193,13 +207,8 @@ impl<'a> Judge<'a> {
         })
     }
 
-    /// Returns the rate of a phase, less the floors of its idle hosts.
     fn usable(&self, phase: &Phase<'_>) -> f64 {
-        let idle = phase.rates.iter().filter(|&&rate| rate < IDLE_RATE).count();
-        // Floors are a part of the rate.
-        let initial = self.limit.budget.rate;
-        let rate = self.recording.rate_at(phase.bins.start, initial);
-        rate - self.limit.floor * rate / initial * idle as f64
+        usable_rate(self.recording, self.limit, phase.rates, phase.bins.start)
     }
 
     /// Returns the intervals with constant traffic and a constant budget.

@@ -15,7 +15,7 @@ mod watch;
 pub(crate) use self::{
     classes::ClassReceivers,
     fault::{Fault, Party, Server, TargetHost},
-    judge::{FULLY_IN_USE, Judgement, PhaseJudgement, has_settled, judge},
+    judge::{FULLY_IN_USE, Judgement, PhaseJudgement, has_settled, judge, usable_rate},
     keys::HotSource,
     perform::{Moment, perform},
     recording::{DaemonSample, Episode, Event, LimitUnderTest, MIN_PACE, Recording, TimelineEvent},
