@@ -143,8 +143,16 @@ impl World {
                 // so it counts until its grants must have ended.
                 let is_adopted =
                     begun.is_some_and(|begun| self.now - begun <= TIMING.lease_expiry_wait());
-                let is_excused =
-                    (self.settings.spares > 0 && is_adopted) || self.may_list_ended_loans(begun);
+                let lists_ended_lease = self.hosts.iter().any(|host| {
+                    let grant = host.machine.kernel.grant(limit.id);
+                    grant.is_some_and(|grant| {
+                        let floor = grant.floor.rescaled_up(limit.scale, FINEST);
+                        grant.expires <= host.clock.at(self.now)
+                            && !booked(host.id, number).fits(floor)
+                    })
+                });
+                let is_excused = (self.settings.spares > 0 && is_adopted)
+                    || self.may_list_ended_loans(begun, lists_ended_lease);
                 let has_room = !is_excused && self.oracle.receivers[number].highest.fits(budget);
                 if !total.fits(with_loans) && (has_room || (!is_new && has_grown)) {
                     found = Some((

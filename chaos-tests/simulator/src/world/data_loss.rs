@@ -5,7 +5,7 @@ use std::time::Duration;
 use weir_coord_core::{member::Memory, record::TermRecord, voters::has_majority_in_each};
 
 use super::World;
-use crate::host::Host;
+use crate::host::{AfterStop, Host};
 
 /// The shortest outage of such an ensemble: its servers stop and start.
 const MIN_OUTAGE: Duration = Duration::from_millis(1_500);
@@ -53,8 +53,8 @@ impl World {
         })
     }
 
-    /// Returns true if a majority of each voter set has saved the roster and a policy. No fleet outlives the loss of
-    /// these together with ZooKeeper's.
+    /// Returns true if a majority of each voter set has saved the roster and a policy, and is not about to be replaced.
+    /// No fleet outlives the loss of these together with ZooKeeper's.
     fn is_remembered(&self) -> bool {
         let has_state = |host: &&Host| {
             let machine = &host.machine;
@@ -63,7 +63,8 @@ impl World {
                 let stored = &self.zookeeper.roster;
                 !stored.members.is_empty() && roster.version >= stored.version
             });
-            has_roster && machine.saved().0.is_some() && machine.disk.is_current()
+            let is_doomed = (host.stop).is_some_and(|stop| matches!(stop.then, AfterStop::Replace));
+            has_roster && machine.saved().0.is_some() && machine.disk.is_current() && !is_doomed
         };
         let hosts = self.hosts.iter().filter(has_state);
         let hosts = hosts.map(|host| host.id).collect();

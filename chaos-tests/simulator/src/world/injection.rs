@@ -141,6 +141,8 @@ impl World {
         for (host, is_powered_off) in removals {
             let node = self.hosts[host].id;
             if self.is_in_roster(host) {
+                let state = &mut self.hosts[host];
+                state.removed_in = state.daemon.is_some().then_some(state.epoch);
                 if is_powered_off && self.zookeeper.power_off(node) {
                     self.notify_watchers();
                 } else {

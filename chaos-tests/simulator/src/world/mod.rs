@@ -63,8 +63,8 @@ use crate::{
     zookeeper::{Answer, Request, ZooKeeper},
 };
 
-/// Maximum number of stored log lines; older ones are dropped.
-const LOG_LINES: usize = 5_000;
+/// Maximum number of stored log lines; older ones are dropped. It suffices for a minute of a small fleet.
+const LOG_LINES: usize = 500_000;
 /// Maximum drift of one clock: half of the declared drift, so that two clocks differ by at most all of it.
 const DRIFT_PPM: u64 = 500;
 

@@ -160,8 +160,13 @@ impl World {
     }
 
     /// Returns true if the ledger of the term that has `begun` may still have shares of loans that have ended. An adopted
-    /// register counts for W, and a leader frees ended leases only when it plans.
-    pub(super) fn may_list_ended_loans(&self, begun: Option<Nanos>) -> bool {
+    /// register counts for W, and a leader frees ended leases only when it plans. It also `lists_ended_lease` of a host
+    /// that reports, but acknowledges nothing.
+    pub(super) fn may_list_ended_loans(
+        &self,
+        begun: Option<Nanos>,
+        lists_ended_lease: bool,
+    ) -> bool {
         let has_borrowed = self
             .region
             .as_ref()
@@ -169,8 +174,8 @@ impl World {
         let last_commit = self.oracle.figures.last_commit;
         let is_adopted = begun
             .is_some_and(|begun| last_commit - begun <= TIMING.lease_expiry_wait() + TIMING.tick);
-        has_borrowed
-            && (is_adopted || self.now - last_commit > TIMING.renewal_period() + TIMING.tick)
+        let has_no_plan = self.now - last_commit > TIMING.renewal_period() + TIMING.tick;
+        has_borrowed && (is_adopted || has_no_plan || lists_ended_lease)
     }
 
     /// Returns true if the fleet's nodes have a release without loans.

@@ -101,7 +101,9 @@ impl World {
         }
         if !self.is_in_roster(host) {
             let has_room = !leading.rejects_join(state.id) && self.has_room_for_floors();
-            return has_room.then(|| format!("{host} is not admitted"));
+            // A removed daemon stays outside. It has no sign of the removal if it never read a roster that lists it.
+            let is_removed = state.removed_in == Some(state.epoch);
+            return (has_room && !is_removed).then(|| format!("{host} is not admitted"));
         }
         let is_leaving = self.removals.contains_key(&host);
         (!self.has_grant(host) && !is_leaving).then(|| format!("{host} has no grant"))

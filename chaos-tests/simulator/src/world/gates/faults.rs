@@ -21,6 +21,7 @@ impl World {
         let host = self.gates.process(gate).host;
         self.gates.hosts[host].starts_at = self.now + back_after;
         self.end_gate(gate);
+        self.excuse_moved_partitions();
     }
 
     /// Stops a gate's process for a while.

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use weir_gate_core::{Engine, GateId, Output, Phase, TICK, Time};
+use weir_gate_core::{Engine, GateId, Output, Phase, REGION_TIMEOUT, TICK, Time};
 use weir_model::{Nanos, health::FleetClock, partition::GateLease};
 
 use super::{
@@ -123,13 +123,18 @@ impl World {
             self.gates.oracle.is_undisturbed = false;
             self.gates.hosts[host].starts_at = self.now + back_after;
             self.remove_process(gate);
-            // Requests may have waited there for another region, also in partitions that it has handed over since.
-            if self.region.is_some() {
-                for history in &mut self.gates.oracle.histories {
-                    history.healthy_since = None;
-                }
-            }
+            self.excuse_moved_partitions();
             self.observe_health();
+        }
+    }
+
+    /// Ends the health of the partitions that a lost gate may just have handed over. Their requests may still have waited
+    /// there for another region.
+    pub(super) fn excuse_moved_partitions(&mut self) {
+        for history in &mut self.gates.oracle.histories {
+            if self.region.is_some() && self.now - history.changed_at <= REGION_TIMEOUT {
+                history.healthy_since = None;
+            }
         }
     }
 
