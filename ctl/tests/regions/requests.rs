@@ -137,11 +137,11 @@ fn spend_all(gates: &[Gate; 3], body: &Value) -> [u64; 3] {
 }
 
 fn take(gate: &Gate, body: &Value) -> Value {
-    serde_json::from_str(&post(gate, "take", body).unwrap().body).unwrap()
+    call(gate, "take", body)
 }
 
-fn peek(gate: &Gate, body: &Value) -> Value {
-    serde_json::from_str(&post(gate, "peek", body).unwrap().body).unwrap()
+fn call(gate: &Gate, path: &str, body: &Value) -> Value {
+    serde_json::from_str(&post(gate, path, body).unwrap().body).unwrap()
 }
 
 /// Returns the number of calls that a gate admits, one after the other.
@@ -366,7 +366,7 @@ fn one_region_gets_the_whole_limit(gates: &[Gate; 3]) {
         [40, 41].map(|cost| {
             let body =
                 json!({ "action": "quota", "customer": "peeker", "plan": "large", "cost": cost });
-            peek(ap, &body)["allowed"] == true
+            call(ap, "peek", &body)["allowed"] == true
         }) == [true, false]
     });
 
@@ -408,7 +408,7 @@ fn parts_add_up(gates: &[Gate; 3]) {
         "limit_unavailable"
     );
     assert_eq!(
-        peek(&gates[2], &of("quota", "3"))["reason"],
+        call(&gates[2], "peek", &of("quota", "3"))["reason"],
         "limit_unavailable"
     );
     let unreachable = r#"weir_request_limit_remote_total{limit="quota",outcome="unreachable"}"#;

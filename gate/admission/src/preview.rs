@@ -3,7 +3,7 @@
 use std::{net::IpAddr, time::Duration};
 
 use serde::Serialize;
-use weir_counting::{Charge, Counting, Limit, Outcome, Remote, Verdict};
+use weir_counting::{Charge, Counting, Limit, Outcome, Verdict};
 use weir_gate_experiments::{Enrolment, Moment};
 use weir_model::requests::{Allowance, Per};
 
@@ -350,20 +350,8 @@ impl LimitPreview {
                     .await;
                 present.projected(charge).for_client(charge, own)
             }
-            // No counter can take this cost, whatever all regions have together.
-            None if self.is_worldwide
-                && charge.hits - i64::from(charge.overdraft)
-                    > counting.largest_part(charge).into() =>
-            {
-                let alone = Outcome {
-                    elsewhere: 0,
-                    remote: Remote::None,
-                    ..present
-                };
-                Outcome {
-                    elsewhere: present.elsewhere,
-                    ..alone.projected(charge)
-                }
+            None if self.is_worldwide => {
+                present.projected_in_world(charge, counting.largest_part(charge))
             }
             None => present.projected(charge),
         };

@@ -538,6 +538,24 @@ impl Outcome {
         outcome
     }
 
+    /// Returns [`Self::projected`] for a worldwide limit, of which no region's counter holds more than `largest_part`.
+    /// A larger cost is refused, whatever all regions have together.
+    #[must_use]
+    pub fn projected_in_world(self, charge: Charge, largest_part: u32) -> Self {
+        if charge.hits - i64::from(charge.overdraft) <= largest_part.into() {
+            return self.projected(charge);
+        }
+        let alone = Self {
+            elsewhere: 0,
+            remote: Remote::None,
+            ..self
+        };
+        Self {
+            elsewhere: self.elsewhere,
+            ..alone.projected(charge)
+        }
+    }
+
     /// Returns the outcome at a limit with minimums as a client sees it. The remainder is the larger of its own
     /// tokens and those that it can borrow, and a refusal ends when either suffices. `own` is the charge of the
     /// holder's bucket with its outcome, if the client has a minimum.

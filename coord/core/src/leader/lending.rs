@@ -168,6 +168,7 @@ impl Leader {
             .burst
             .0
             .saturating_sub(self.never_lent(limit).burst.0);
+        let has_waiting_floors = self.waiting_floors(limit) != Amount::ZERO;
         let loans = fleets
             .into_iter()
             .zip(lent_rates(&claims))
@@ -178,7 +179,7 @@ impl Leader {
                 };
                 // Each change costs a commit in both regions. But a floor that waits for room may be a small one.
                 let before = self.loans.regions[&fleet].wanted.get(&limit.id).copied();
-                let before = before.filter(|_| self.waiting_floors(limit) == Amount::ZERO);
+                let before = before.filter(|_| !has_waiting_floors);
                 let is_close = |before: &Amount| {
                     before.rate.0.abs_diff(rate) <= tolerance(limit) && before.burst.0 <= burst
                 };

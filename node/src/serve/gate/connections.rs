@@ -1,10 +1,12 @@
 //! Connections to other members that lasting streams share, since a node accepts only 64 from one certificate.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use tokio::sync::OnceCell;
 use tonic::transport::Channel;
 use weir_model::NodeId;
+
+use super::lock;
 
 /// Maximum number of streams on one connection. A node serves 32 at once.
 pub(super) const STREAMS_PER_CONNECTION: usize = 24;
@@ -19,7 +21,7 @@ pub(super) struct Connections(Mutex<Vec<(NodeId, Weak<OnceCell<Channel>>)>>);
 impl Connections {
     /// Returns a connection to a member that has room for one more stream.
     pub(super) fn join(&self, member: NodeId) -> Connection {
-        let mut all = self.lock();
+        let mut all = lock(&self.0);
         all.retain(|(_, connection)| connection.strong_count() > 0);
         let shared = (all.iter())
             .filter(|(node, one)| *node == member && one.strong_count() < STREAMS_PER_CONNECTION)
@@ -33,12 +35,7 @@ impl Connections {
 
     /// Gives no further stream to a connection that may be dead.
     pub(super) fn retire(&self, connection: &Connection) {
-        self.lock()
-            .retain(|(_, one)| one.as_ptr() != Arc::as_ptr(connection));
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Vec<(NodeId, Weak<OnceCell<Channel>>)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0).retain(|(_, one)| one.as_ptr() != Arc::as_ptr(connection));
     }
 }
 
@@ -64,6 +61,6 @@ mod tests {
 
         streams.clear();
         let _only = connections.join(member);
-        assert_eq!(connections.lock().len(), 1);
+        assert_eq!(lock(&connections.0).len(), 1);
     }
 }

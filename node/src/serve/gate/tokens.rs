@@ -4,8 +4,8 @@
 
 use std::{
     collections::BTreeMap,
-    error::Error,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    error::Error as _,
+    sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
 
@@ -32,6 +32,7 @@ use weir_tls::{MAX_CONNECTIONS_PER_CERTIFICATE, explain};
 use super::{
     Tunnels,
     connections::{Connections, STREAMS_PER_CONNECTION},
+    lock,
 };
 use crate::{
     rpc::permission::{forwarded_request, is_forwarded},
@@ -242,11 +243,13 @@ impl TokensService {
             TokensClient::new(channel.clone()).borrow(request).await
         };
         let opened = timeout(MEMBER_TIMEOUT, open).await;
-        // Only a status that the member has sent lacks a source.
-        if !opened
-            .as_ref()
-            .is_ok_and(|reply| reply.as_ref().err().and_then(Error::source).is_none())
-        {
+        let may_be_dead = match &opened {
+            Ok(Ok(_)) => false,
+            // Only a status that the member has sent lacks a source.
+            Ok(Err(status)) => status.source().is_some(),
+            Err(_) => true,
+        };
+        if may_be_dead {
             connections.retire(&connection);
         }
         let replies = opened
@@ -355,8 +358,4 @@ fn number_in<T, N: std::str::FromStr>(request: &Request<T>, key: &str) -> Result
 
 fn until_error(calls: Streaming<TokenCall>) -> impl Stream<Item = TokenCall> {
     calls.map_while(Result::ok)
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
