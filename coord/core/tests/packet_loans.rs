@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use weir_coord_core::{
+    follower::Follower,
     leader::{Input, PortionDelay},
     record::{EnvelopeRecord, LiveNode, LiveRecord},
     timing::lease_expiry_wait_for,
@@ -340,6 +341,53 @@ fn a_loan_returns_only_when_the_register_lacks_it() {
     let (_, news) = region.world.leader.take_loan_news(now).remove(0);
     assert_eq!(news.acknowledged.unwrap().generation, Generation(2));
     assert_eq!(registered(&region), 60);
+}
+
+/// The lender frees a loan by time too, so shares of different proposals have to fit the portion together.
+#[test]
+fn no_host_grows_back_to_its_share_of_an_ended_loan() {
+    let held = |world: &World| {
+        let grants = world.nodes.values().flat_map(Follower::held);
+        percent(grants.map(|grant| grant.effective(world.now)).sum())
+    };
+    for has_new_leader in [true, false] {
+        let mut region = Region::new();
+        let mut offer = region.offer(1);
+        offer.loans[0].amount.rate.0 *= 3;
+        assert_eq!(region.borrow(offer), 30);
+        assert_eq!(held(&region.world), 90);
+        // The first host shrinks, while ledger and register keep its 45 %.
+        region.world.unconfirming.insert(FIRST);
+        region.world.flooded = Some(DISCONNECTED);
+        region.world.ticks(2);
+        let loans = Vec::new();
+        assert_eq!(
+            region.borrow(Offer {
+                loans,
+                ..region.offer(2)
+            }),
+            0
+        );
+        let world = &mut region.world;
+        assert!(held(world) <= 60);
+
+        world.deaf.insert(DISCONNECTED);
+        world.flooded = Some(FIRST);
+        if has_new_leader {
+            // Both hosts report before the campaign ends.
+            world.start_leader(PolicyVersion(1));
+            world.deaf.insert(FIRST);
+        }
+        world.ticks(2);
+        world.deaf.remove(&FIRST);
+        world.unconfirming.clear();
+        world.ticks(1);
+        assert!(held(world) <= 60, "{} %, {has_new_leader}", held(world));
+
+        world.deaf.clear();
+        world.ticks(3);
+        assert_eq!(held(world), 60);
+    }
 }
 
 /// Its floor is less than the change of a loan that is otherwise ignored.

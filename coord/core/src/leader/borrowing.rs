@@ -1,7 +1,8 @@
 //! The borrower's side of a loan.
 //!
 //! - **Inside** (29): a loan counts only while it lasts for W or more. Every plan fits the portion and the loans that
-//!   count, so each host's lease ends before the loans behind it. Floors do not end, so they have to fit the portion.
+//!   count, so each host's lease ends before the loans behind it. No share grows while the ledger exceeds them. Floors do
+//!   not end, so they have to fit the portion.
 //! - **Shrink before return** (30): an offer is acknowledged only when the ledger and a committed register fit the budget
 //!   with it. A new leader begins without loans, and its ledger has all that the hosts hold of its predecessor's.
 
@@ -13,7 +14,7 @@ use weir_model::{
 };
 
 use super::{parts::loans::lendable, state::Leader};
-use crate::{rules::Mutation, timing::lease_expiry_wait_for};
+use crate::{allocation::AllocationInput, rules::Mutation, timing::lease_expiry_wait_for};
 
 const MILLION: u32 = 1_000_000;
 
@@ -66,9 +67,36 @@ impl Leader {
                 .saturating_add(self.lasting_loans(limit, wait, now));
             is_lowered |= !self.book.budget(limit.id).fits(budget);
             self.book.set_budget(limit.id, budget);
+            if !self.book.is_over_budget(limit.id) {
+                self.loans.adopted.remove(&limit.id);
+            }
         }
         // A plan in parts could leave the limit out, and renew its shares.
         self.planner.cache.0.is_outdated |= is_lowered && self.is_planned_in_parts();
+    }
+
+    /// Keeps every share from growing while the ledger exceeds the budget, since a host that misses the proposal still
+    /// spends its share of an earlier one. A register has only upper bounds for those, so a new leader allows only floors.
+    pub(super) fn stop_growth(
+        &self,
+        limit: &Limit,
+        inputs: &[AllocationInput<'_>],
+        targets: &mut [Amount],
+    ) {
+        if self.loans.recorded.is_zero()
+            || limit.portion.is_none()
+            || !self.book.is_over_budget(limit.id)
+        {
+            return;
+        }
+        let is_adopted = self.loans.adopted.contains(&limit.id);
+        for (input, target) in inputs.iter().zip(targets) {
+            let most = match is_adopted {
+                true => limit.floor,
+                false => limit.floor.max(input.holding.latest.amount),
+            };
+            *target = (*target).min(most);
+        }
     }
 
     /// Returns the sum of the loans of a limit that last for `wait`. Each is cut to the portion of its lender.

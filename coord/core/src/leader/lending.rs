@@ -277,6 +277,10 @@ impl Leader {
         longest_lease: Duration,
         now: Nanos,
     ) -> Cow<'r, EnvelopeRecord> {
+        if !self.loans.recorded.is_zero() {
+            let limits = record.nodes.iter().flat_map(|held| &held.limits);
+            self.loans.adopted.extend(limits.map(|held| held.limit));
+        }
         let mut of_hosts = Cow::Borrowed(record);
         for held in record.nodes.iter().filter(|held| is_account(held.node)) {
             let of_hosts = of_hosts.to_mut();

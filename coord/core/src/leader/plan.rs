@@ -221,7 +221,8 @@ impl Leader {
         } else {
             self.open_budget(limit)
         };
-        let targets = targets(limit, budget, &inputs, totals);
+        let mut targets = targets(limit, budget, &inputs, totals);
+        self.stop_growth(limit, &inputs, &mut targets);
         let mut entries = inputs.iter().zip(step(limit, &inputs, &targets, totals));
         for (part, participant) in participants.iter().enumerate() {
             let (latest, entry) = if participant.role == Role::Shares {

@@ -22,6 +22,7 @@ pub(crate) const FIRST: usize = 1;
 /// A disconnected member.
 pub(crate) const DISCONNECTED: usize = 2;
 pub(crate) const NEWCOMER: usize = 3;
+const FLOOD_PER_TICK: u64 = 100;
 
 type Policies = fn(PolicyVersion) -> (PolicyVersion, Policy);
 
@@ -34,6 +35,14 @@ pub(crate) struct World {
     pub(crate) roster: Vec<MemberRecord>,
     pub(crate) in_force: PolicyRecord,
     pub(crate) disconnected: BTreeSet<usize>,
+    /// The nodes that report, but receive nothing.
+    pub(crate) deaf: BTreeSet<usize>,
+    /// The nodes that install proposals, but only vote for them.
+    pub(crate) unconfirming: BTreeSet<usize>,
+    /// The node that drops a flood of the worldwide limits. All others are idle.
+    pub(crate) flooded: Option<usize>,
+    /// The tokens that each node has dropped.
+    dropped: BTreeMap<usize, u64>,
     /// True if writes of the active policy fail.
     pub(crate) is_unwritten: bool,
     pub(crate) term: u64,
@@ -62,6 +71,10 @@ impl World {
             roster,
             in_force,
             disconnected: BTreeSet::new(),
+            deaf: BTreeSet::new(),
+            unconfirming: BTreeSet::new(),
+            flooded: None,
+            dropped: BTreeMap::new(),
             is_unwritten: false,
             term: 1,
             loan,
@@ -72,8 +85,14 @@ impl World {
         world
     }
 
-    /// Starts a new leader that has this policy.
+    /// Starts a new leader that has this policy, and lets it win.
     pub(crate) fn take_over(&mut self, knows: PolicyVersion) {
+        self.start_leader(knows);
+        self.ticks(3);
+        assert!(!self.leader.is_campaigning());
+    }
+
+    pub(crate) fn start_leader(&mut self, knows: PolicyVersion) {
         self.term += 1;
         self.leader = leader(
             (self.term, self.loan),
@@ -82,8 +101,6 @@ impl World {
             self.in_force,
             self.now,
         );
-        self.ticks(3);
-        assert!(!self.leader.is_campaigning());
     }
 
     /// Prepares a policy on all connected nodes, so that the leader activates it.
@@ -102,10 +119,6 @@ impl World {
         // A region lends nothing until its hosts have reported that they are idle.
         let (_, policy) = (self.policy)(self.in_force.version);
         let worldwide = policy.limits.iter().filter(|limit| limit.portion.is_some());
-        let idle = Vec::from_iter(worldwide.map(|limit| LimitReport {
-            limit: limit.id,
-            ..LimitReport::default()
-        }));
         for _ in 0..ticks {
             self.now = self.now + TIMING.tick;
             for number in 1..=3 {
@@ -116,7 +129,15 @@ impl World {
                 if !is_member {
                     self.tell(Input::Join(member(number)));
                 }
-                let report = self.nodes[&number].report(self.now, &idle);
+                let dropped = self.dropped.entry(number).or_default();
+                *dropped += FLOOD_PER_TICK * u64::from(self.flooded == Some(number));
+                let counters = Vec::from_iter(worldwide.clone().map(|limit| LimitReport {
+                    limit: limit.id,
+                    offered: *dropped,
+                    dropped: *dropped,
+                    ..LimitReport::default()
+                }));
+                let report = self.nodes[&number].report(self.now, &counters);
                 self.tell(Input::FromNode(FromNode::Report(report)));
             }
             self.tell(Input::Tick(Duration::ZERO));
@@ -129,7 +150,7 @@ impl World {
             match command {
                 Command::Send { to, message } => {
                     let number = (1..=3).find(|number| id(*number) == to).unwrap();
-                    if !self.disconnected.contains(&number) {
+                    if !self.disconnected.contains(&number) && !self.deaf.contains(&number) {
                         self.nodes
                             .get_mut(&number)
                             .unwrap()
@@ -160,7 +181,10 @@ impl World {
                     grants,
                     acknowledge,
                 } => node.installed(&grants, acknowledge, self.now),
-                follower::Command::Send(message) => {
+                follower::Command::Send(mut message) => {
+                    if let FromNode::Ack(ack) = &mut message {
+                        ack.holds &= !self.unconfirming.contains(&number);
+                    }
                     self.leader.handle(Input::FromNode(message), self.now);
                 }
                 follower::Command::ActivatePolicy(version) => node.enforced(version, [], self.now),

@@ -1,6 +1,9 @@
 //! The other regions of a world, as a leader that lends and borrows packet limits has them.
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
 use core::time::Duration;
 
 use weir_model::{
@@ -115,6 +118,8 @@ pub(crate) struct Loans {
     pub(crate) regions: BTreeMap<FleetId, OtherRegion>,
     /// The regions that have had offers, also from earlier leaders. A removed one stays until its loans have ended.
     pub(crate) accounts: BTreeMap<NodeId, LoanAccount>,
+    /// The limits of the adopted register whose ledger has not fitted the budget since.
+    pub(crate) adopted: BTreeSet<LimitId>,
     /// This region's rates in the latest tick, ordered by limit.
     pub(crate) demands: Vec<RegionDemand>,
     /// False until the first tick of the term has measured them. An offer before that would end all loans.
@@ -135,6 +140,7 @@ impl Loans {
             old_nodes: BTreeMap::new(),
             regions: BTreeMap::new(),
             accounts: BTreeMap::new(),
+            adopted: BTreeSet::new(),
             demands: Vec::new(),
             has_demands: false,
             has_news: Cached(false),
