@@ -352,6 +352,34 @@ fn a_refusal_for_a_debt_states_when_a_request_succeeds() {
 }
 
 #[test]
+fn a_refusal_of_a_cost_above_the_own_part_states_when_a_request_succeeds() {
+    let retried = |waited| {
+        let mut exchange = linked(&UNEQUAL, rate(100, 60, 100));
+        assert!((0..2).all(|_| ask(&mut exchange, AP, 30).is_admitted()));
+        let refusal = ask(&mut exchange, AP, 30);
+        assert!(!refusal.is_admitted());
+        wait(&mut exchange, refusal.outcome.reset.mul_f64(waited));
+        ask(&mut exchange, AP, 30).is_admitted()
+    };
+    assert_eq!([0.9, 1.0].map(retried), [false, true]);
+}
+
+#[test]
+fn a_read_of_a_quota_in_debt_predicts_the_request_while_a_region_is_cut_off() {
+    for (debt, verdict) in [(10, Verdict::Unavailable), (70, Verdict::Over)] {
+        let mut flow = Flow::new(1, &HALVES, daily(100), None);
+        flow.cut_off = Some(US);
+        flow.finish();
+        flow.exchange.charge_afterwards(EU, 50 + debt);
+        let read = flow.exchange.read(EU);
+        flow.exchange.request(EU, 1);
+        let request = flow.exchange.decided.last().expect("it does not wait");
+        assert_eq!(request.outcome.verdict, verdict);
+        assert_eq!(read.projected(request.charge).verdict, verdict);
+    }
+}
+
+#[test]
 fn a_refusal_under_overload_never_states_a_wait_of_zero() {
     let mut flow = Flow::new(1, &UNEQUAL, rate(100, 1, 134), None);
     flow.offer(300.0, SECOND * 10, only_ap);

@@ -127,7 +127,7 @@ impl Engine {
         let mut decided = self.decide_locally(id, pending, now).completed(&pending);
         if let Local::Answered(mut answer) = decided {
             match answer.outcome.verdict {
-                Verdict::Within
+                Verdict::Within | Verdict::Over
                     if ask.charge.hits == 0
                         && matches!(ask.errand, Errand::MayWait)
                         && survey.is_incomplete() =>

@@ -48,6 +48,12 @@ impl Source {
     }
 }
 
+/// Returns the tokens that regions may have which cannot be asked.
+fn doubtful_tokens<'a>(sources: impl Iterator<Item = &'a Source>) -> i64 {
+    let tokens = sources.map(|source| (source.tokens() + source.asked).max(0));
+    tokens.sum()
+}
+
 /// A request for which this region has too few tokens.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Request {
@@ -130,14 +136,21 @@ impl Survey {
         tokens.max(0).try_into().unwrap_or(u32::MAX)
     }
 
-    /// Returns true if a region that is not available may have tokens.
+    /// Returns true if the regions that are not available may have tokens, and more than the debts within reach.
     pub(crate) fn is_incomplete(&self) -> bool {
-        let mut missing = self.sources.iter().filter(|source| !source.is_available);
-        missing.any(|source| source.tokens() + source.asked > 0)
+        let missing = self.sources.iter().filter(|source| !source.is_available);
+        let doubtful = doubtful_tokens(missing);
+        doubtful > 0 && self.within_reach(self.available()).saturating_add(doubtful) > 0
+    }
+
+    /// Returns the tokens of this region, of its open loans, and of some others.
+    fn within_reach<'a>(&self, others: impl Iterator<Item = &'a Source>) -> i64 {
+        let own = self.holding.tokens.saturating_add(self.incoming);
+        own.saturating_add(others.map(Source::tokens).sum())
     }
 
     /// Returns the time until a refused request can succeed, if no further one comes. This region's own bucket has its
-    /// tokens after `own_wait`.
+    /// tokens after `own_wait`, unless it is too small for them.
     pub(crate) fn time_to_retry(
         &self,
         need: i64,
@@ -148,11 +161,16 @@ impl Survey {
             return own_wait;
         };
         let mut early = lender_wait.max(account.is_over_until.saturating_sub(self.now));
-        if early >= own_wait || self.tokens_after(early) >= need {
-            return early.min(own_wait);
+        let mut late = match need <= self.holding.part() {
+            true => own_wait,
+            false => {
+                (own_wait.max(early)).saturating_add(self.holding.fill_time().unwrap_or_default())
+            }
+        };
+        if early >= late || self.tokens_after(early) >= need {
+            return early.min(late);
         }
         // A debt outweighs the lender's tokens. Each bucket stops filling at another time.
-        let mut late = own_wait;
         while late - early > RETRY_PRECISION {
             let middle = early + (late - early) / 2;
             match self.tokens_after(middle) >= need {
@@ -298,8 +316,7 @@ impl Survey {
         let is_usable =
             |source: &&Source| source.is_available && source.round_trip < request.time_left;
         let usable = self.sources.iter().filter(is_usable);
-        let within_reach = (self.holding.tokens.saturating_add(self.incoming))
-            .saturating_add(usable.clone().map(Source::tokens).sum());
+        let within_reach = self.within_reach(usable.clone());
         // Debts in any region count against the tokens of all.
         let lender = usable.clone().find(|source| source.tokens() >= need);
         let lender = lender.filter(|_| within_reach >= need);
@@ -318,9 +335,7 @@ impl Survey {
             }
         }
         let unusable = self.sources.iter().filter(|source| !is_usable(source));
-        let doubtful: i64 = unusable
-            .map(|source| (source.tokens() + source.asked).max(0))
-            .sum();
+        let doubtful = doubtful_tokens(unusable);
         let parts =
             (self.sources.iter()).map(|source| source.part.max(source.tokens() + source.asked));
         let can_fit = parts.chain([self.holding.part()]).any(|part| part >= need);
