@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, Weak};
 
 use tokio::sync::OnceCell;
-use tonic::transport::Channel;
+use tonic::{Status, transport::Channel};
 use weir_model::NodeId;
 
 use super::lock;
@@ -11,12 +11,15 @@ use super::lock;
 /// Maximum number of streams on one connection. A node serves 32 at once.
 pub(super) const STREAMS_PER_CONNECTION: usize = 24;
 
+/// The result of the one attempt to connect, which all streams share that wait for it.
+type Attempt = OnceCell<Result<Channel, Status>>;
+
 /// One stream's hold on a connection. The first stream opens it, and it closes with the last one.
-pub(super) type Connection = Arc<OnceCell<Channel>>;
+pub(super) type Connection = Arc<Attempt>;
 
 /// The connections that have streams, each with the member at its other end.
 #[derive(Default)]
-pub(super) struct Connections(Mutex<Vec<(NodeId, Weak<OnceCell<Channel>>)>>);
+pub(super) struct Connections(Mutex<Vec<(NodeId, Weak<Attempt>)>>);
 
 impl Connections {
     /// Returns a connection to a member that has room for one more stream.

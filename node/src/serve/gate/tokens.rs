@@ -237,14 +237,17 @@ impl TokensService {
         let mut request = forwarded_request(until_error(calls));
         request.metadata_mut().insert(BORROWER_KEY, region.into());
         let open = async {
-            let connect = || channel_to(node, &members.addresses[&node], security);
-            let channel = connection.get_or_try_init(connect).await;
-            let channel = channel.map_err(|error| Status::unavailable(explain(&error)))?;
-            TokensClient::new(channel.clone()).borrow(request).await
+            let connect = async || {
+                let channel = channel_to(node, &members.addresses[&node], security).await;
+                channel.map_err(|error| Status::unavailable(explain(&error)))
+            };
+            let channel = connection.get_or_init(connect).await.clone()?;
+            TokensClient::new(channel).borrow(request).await
         };
         let opened = timeout(MEMBER_TIMEOUT, open).await;
         let may_be_dead = match &opened {
             Ok(Ok(_)) => false,
+            Ok(Err(_)) if matches!(connection.get(), Some(Err(_))) => true,
             // Only a status that the member has sent lacks a source.
             Ok(Err(status)) => status.source().is_some(),
             Err(_) => true,
