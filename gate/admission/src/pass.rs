@@ -27,8 +27,8 @@ pub(crate) struct Held {
     /// True if another proxy forwards the request, so that the gate does not learn the status of its response.
     pub(crate) is_subrequest: bool,
     pub(crate) limit_headers: LimitHeaders,
-    pub(crate) address_step: Option<Step>,
-    pub(crate) customer_step: Option<Step>,
+    pub(crate) address_step: Option<Box<Step>>,
+    pub(crate) customer_step: Option<Box<Step>>,
     pub(crate) billing: Billing,
 }
 
@@ -225,11 +225,11 @@ impl Held {
     }
 
     pub(crate) fn steps(&self) -> impl Iterator<Item = &Step> {
-        self.address_step.iter().chain(&self.customer_step)
+        (self.address_step.as_deref().into_iter()).chain(self.customer_step.as_deref())
     }
 
     fn steps_mut(&mut self) -> impl Iterator<Item = &mut Step> {
-        self.address_step.iter_mut().chain(&mut self.customer_step)
+        (self.address_step.as_deref_mut().into_iter()).chain(self.customer_step.as_deref_mut())
     }
 }
 

@@ -51,11 +51,13 @@ impl Step {
     }
 
     /// Charges all limits or none. Returns `None` if no limit applies. Limits in shadow mode come last in `rules`.
+    ///
+    /// The step is boxed, since its moves into the pass would cost more than the allocation.
     pub(crate) async fn take<'a>(
         rules: impl Iterator<Item = &'a RouteRule>,
         subject: &Subject<'_>,
         time_left: impl FnOnce() -> Duration,
-    ) -> Result<Option<Self>, Refusal> {
+    ) -> Result<Option<Box<Self>>, Refusal> {
         let mut rules = rules.peekable();
         if rules.peek().is_none() {
             return Ok(None);
@@ -72,7 +74,7 @@ impl Step {
             return Ok(None);
         }
         let counted = Self::charge(&mut items, &mut charges, subject, time_left).await?;
-        Ok(Some(Self::new(items, counted)))
+        Ok(Some(Box::new(Self::new(items, counted))))
     }
 
     /// Makes all charges or none, each for the item in the same position.
