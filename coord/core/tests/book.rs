@@ -154,6 +154,34 @@ fn merged_unanswered_proposals_keep_the_maximum() {
     assert_eq!(book.envelope(NODE, ID).rate, amount(29_800, 1).rate);
 }
 
+/// Renewals repeat the latest entry, and no share of a borrower may grow above it (rule 29).
+#[test]
+fn only_a_proposal_raises_the_latest_entry() {
+    let entry = |rate| Entry {
+        amount: amount(rate, 1),
+        floor: amount(40, 1),
+    };
+    for renewals in [0, 200] {
+        let mut book = Book::default();
+        book.set_limits(&[limit(30_000, 40, SCALE)]);
+        propose(&mut book, 1, entry(20_000));
+        propose(&mut book, 2, entry(5_000));
+        let node = book.account(NODE);
+        for generation in 3..3 + renewals {
+            book.propose(node, Generation(generation), Vec::new());
+            assert_eq!(book.latest(NODE, ID), entry(5_000));
+        }
+        // A voter also acknowledges proposals that have no rows for it.
+        acknowledge(&mut book, 300);
+        assert_eq!(book.latest(NODE, ID), entry(5_000));
+        assert_eq!(book.envelope(NODE, ID).rate, amount(20_000, 1).rate);
+
+        book.propose(node, Generation(301), Vec::new());
+        acknowledge(&mut book, 301);
+        assert_eq!(book.envelope(NODE, ID).rate, amount(5_000, 1).rate);
+    }
+}
+
 /// An amount that does not fit the units of one policy stays unknown in the coarser units of the
 /// next.
 /// Guarantee 1.

@@ -7,8 +7,8 @@ use weir_model::{Generation, Nanos, Scale};
 use super::page::Entry;
 use crate::slots::LimitSlot;
 
-/// Maximum number of unanswered proposals to one node. Beyond it the oldest two are merged into
-/// their maximum, which is a safe upper bound.
+/// Maximum number of unanswered proposals to one node. Beyond it the oldest two are merged. The
+/// entries that this replaces count until the next acknowledgement.
 const MAX_UNANSWERED: usize = 16;
 
 /// The proposed entry of one limit for one node.
@@ -45,9 +45,8 @@ pub(super) struct Account {
 }
 
 impl Account {
-    /// Adds a proposal. Returns the limits of which an entry was merged with the next one and so no
-    /// longer counts by itself.
-    pub(super) fn push(&mut self, batch: Batch) -> Vec<LimitSlot> {
+    /// Adds a proposal. Returns the entries that a merge has replaced by later ones.
+    pub(super) fn push(&mut self, batch: Batch) -> Vec<Change> {
         self.unanswered.push_back(batch);
         if self.unanswered.len() <= MAX_UNANSWERED {
             return Vec::new();
@@ -56,36 +55,20 @@ impl Account {
         let (Some(oldest), Some(next)) = (oldest, self.unanswered.front_mut()) else {
             return Vec::new();
         };
-        let mut merged = Vec::new();
-        let mut kept = Vec::with_capacity(oldest.changes.len() + next.changes.len());
-        for change in oldest.changes {
-            match next.find(change.limit) {
-                Ok(found) => {
-                    let entry = &mut next.changes[found].entry;
-                    *entry = entry.max(change.entry);
-                    merged.push(change.limit);
-                }
-                Err(_) => kept.push(change),
-            }
-        }
+        let (replaced, mut kept): (Vec<_>, Vec<_>) =
+            (oldest.changes.into_iter()).partition(|change| next.find(change.limit).is_ok());
         kept.append(&mut next.changes);
         kept.sort_unstable_by_key(|change| change.limit);
         next.changes = kept;
-        merged
+        replaced
     }
 
-    /// Removes and returns the proposals up to this one, oldest first, and true if this one is
-    /// among them. In that case it supersedes the others. Otherwise it was merged into a later one,
-    /// or had no rows.
-    pub(super) fn answered(&mut self, generation: Generation) -> (Vec<Batch>, bool) {
-        let count = self
-            .unanswered
-            .iter()
-            .take_while(|batch| batch.generation <= generation)
-            .count();
-        let batches: Vec<Batch> = self.unanswered.drain(..count).collect();
-        let last = batches.last().map(|batch| batch.generation);
-        (batches, last == Some(generation))
+    /// Removes and returns the proposals up to this one, oldest first. There are none if it was
+    /// merged into a later one, or had no rows.
+    pub(super) fn answered(&mut self, generation: Generation) -> Vec<Batch> {
+        let mut batches = self.unanswered.iter();
+        let found = batches.position(|batch| batch.generation == generation);
+        found.map_or_else(Vec::new, |last| self.unanswered.drain(..=last).collect())
     }
 
     /// Removes all proposals.
@@ -103,7 +86,7 @@ impl Account {
     }
 
     /// Returns the unanswered entries of one limit, oldest first.
-    pub(super) fn entries(&self, limit: LimitSlot) -> impl Iterator<Item = Entry> {
+    fn entries(&self, limit: LimitSlot) -> impl Iterator<Item = Entry> {
         self.unanswered.iter().filter_map(move |batch| {
             let found = batch.find(limit).ok()?;
             Some(batch.changes[found].entry)

@@ -362,29 +362,27 @@ impl Book {
             generation,
             changes,
         };
-        for limit in self.accounts[node.index()].push(batch) {
-            let last = self.accounts[node.index()].entries(limit).last();
-            self.change(limit, node, |details, latest| {
+        for Change { limit, entry } in self.accounts[node.index()].push(batch) {
+            self.change(limit, node, |details, _| {
+                details.settled = details.settled.max(entry);
                 details.unanswered -= 1;
-                *latest = last.unwrap_or(*latest);
             });
-            set_flag(&mut self.flags.0.latest, node.index());
         }
     }
 
     /// Records that `node` holds no more than the proposal of `generation` allows.
     pub fn acknowledge(&mut self, node: NodeSlot, generation: Generation) {
-        let (batches, is_exact) = self.accounts[node.index()].answered(generation);
+        let batches = self.accounts[node.index()].answered(generation);
         let changes = batches.iter().map(|batch| &batch.changes);
         for some in changes.flat_map(|changes| changes.chunks(BATCH_SIZE)) {
             fetch(some.iter().map(|change| self.hint(node, change.limit)));
             for change in some {
-                self.settle_answered(node, *change, is_exact);
+                self.settle_answered(node, *change);
             }
         }
     }
 
-    fn settle_answered(&mut self, node: NodeSlot, answered: Change, is_exact: bool) {
+    fn settle_answered(&mut self, node: NodeSlot, answered: Change) {
         let Change { limit, entry } = answered;
         let page = &self.pages[limit.index()];
         let (latest, settled) = (page.holding(node).latest, page.details(node).settled);
@@ -392,13 +390,8 @@ impl Book {
             set_flag(&mut self.flags.0.floors, node.index());
         }
         let changed = self.change(limit, node, |details, _| {
-            // All earlier entries are superseded. If the exact entry is not known, keep the
-            // maximum.
-            details.settled = if is_exact {
-                entry
-            } else {
-                details.settled.max(entry)
-            };
+            // All earlier entries are superseded.
+            details.settled = entry;
             details.unanswered -= 1;
         });
         if changed.latest {

@@ -72,7 +72,8 @@ pub(super) struct HoldingDetails {
     /// The floor that the roster reserves, or that is about to be written there. No other node gets
     /// it before the roster has released it.
     pub(super) reserved: Amount,
-    /// The entry that the node acknowledged last, or that was adopted for it.
+    /// The entry that the node acknowledged last, or that was adopted for it. Entries that its
+    /// account has dropped since raise it.
     pub(super) settled: Entry,
     /// The first proposal whose register has the current envelope and floor.
     pub(super) changed: Generation,
