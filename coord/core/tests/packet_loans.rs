@@ -3,7 +3,6 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use weir_coord_core::{
-    follower::Follower,
     leader::{Input, PortionDelay},
     record::{EnvelopeRecord, LiveNode, LiveRecord},
     timing::lease_expiry_wait_for,
@@ -66,6 +65,12 @@ fn partner() -> FleetId {
 /// Returns a rate in per cent of the worldwide one.
 fn percent(amount: Amount) -> u64 {
     (amount.rate.0 * 100).div_ceil(whole().budget.rate.0)
+}
+
+/// Returns the amount that a host's kernel may spend.
+fn held_by(world: &World, host: usize) -> Amount {
+    let grants = world.nodes[&host].held();
+    grants.map(|grant| grant.effective(world.now)).sum()
 }
 
 /// A region of two idle hosts.
@@ -346,10 +351,8 @@ fn a_loan_returns_only_when_the_register_lacks_it() {
 /// The lender frees a loan by time too, so shares of different proposals have to fit the portion together.
 #[test]
 fn no_host_grows_back_to_its_share_of_an_ended_loan() {
-    let held = |world: &World| {
-        let grants = world.nodes.values().flat_map(Follower::held);
-        percent(grants.map(|grant| grant.effective(world.now)).sum())
-    };
+    let held =
+        |world: &World| percent(held_by(world, FIRST).saturating_add(held_by(world, DISCONNECTED)));
     for has_new_leader in [true, false] {
         let mut region = Region::new();
         let mut offer = region.offer(1);
@@ -388,6 +391,46 @@ fn no_host_grows_back_to_its_share_of_an_ended_loan() {
         world.ticks(3);
         assert_eq!(held(world), 60);
     }
+}
+
+#[test]
+fn an_excess_of_the_burst_leaves_the_rates_alone() {
+    let mut region = Region::new();
+    let mut offer = region.offer(1);
+    offer.loans[0].amount = Amount {
+        burst: whole().budget.burst,
+        ..Amount::ZERO
+    };
+    region.borrow(offer);
+    let world = &mut region.world;
+    // The hosts get the borrowed burst when their rates change.
+    world.flooded = Some(FIRST);
+    world.ticks(2);
+    world.flooded = Some(DISCONNECTED);
+    world.ticks(2);
+    world.start_leader(PolicyVersion(1));
+    world.unconfirming.insert(DISCONNECTED);
+    world.deaf.insert(FIRST);
+    world.ticks(1);
+    world.deaf.clear();
+    world.ticks(1);
+    assert_eq!(held_by(world, DISCONNECTED).burst, whole().floor.burst);
+    assert!(percent(held_by(world, DISCONNECTED)) >= 30);
+}
+
+#[test]
+fn a_limit_that_becomes_worldwide_shrinks_only_to_its_portion() {
+    let world = &mut Region::new().world;
+    world.prepare(REGIONAL);
+    world.take_over(REGIONAL);
+    world.unconfirming.insert(DISCONNECTED);
+    for node in world.nodes.values_mut() {
+        node.prepare_policy(ROOMY);
+    }
+    world.tell(Input::Prepare(ROOMY, policy(ROOMY).1));
+    world.ticks(2);
+    let row = world.rows[&DISCONNECTED].iter().next().unwrap();
+    assert_eq!(percent(row.amount), 30);
 }
 
 /// Its floor is less than the change of a loan that is otherwise ignored.

@@ -14,7 +14,9 @@ use weir_model::{
 };
 
 use super::{parts::loans::lendable, state::Leader};
-use crate::{allocation::AllocationInput, rules::Mutation, timing::lease_expiry_wait_for};
+use crate::{
+    allocation::AllocationInput, book::LimitTotals, rules::Mutation, timing::lease_expiry_wait_for,
+};
 
 const MILLION: u32 = 1_000_000;
 
@@ -67,9 +69,9 @@ impl Leader {
                 .saturating_add(self.lasting_loans(limit, wait, now));
             is_lowered |= !self.book.budget(limit.id).fits(budget);
             self.book.set_budget(limit.id, budget);
-            if !self.book.is_over_budget(limit.id) {
-                self.loans.adopted.remove(&limit.id);
-            }
+        }
+        if !self.lacks_active_policy() {
+            (self.loans.adopted).retain(|limit| self.book.is_over_budget(*limit));
         }
         // A plan in parts could leave the limit out, and renew its shares.
         self.planner.cache.0.is_outdated |= is_lowered && self.is_planned_in_parts();
@@ -77,25 +79,30 @@ impl Leader {
 
     /// Keeps every share from growing while the ledger exceeds the budget, since a host that misses the proposal still
     /// spends its share of an earlier one. A register has only upper bounds for those, so a new leader allows only floors.
+    /// Rate and burst count separately.
     pub(super) fn stop_growth(
         &self,
         limit: &Limit,
         inputs: &[AllocationInput<'_>],
+        totals: LimitTotals,
         targets: &mut [Amount],
     ) {
-        if self.loans.recorded.is_zero()
-            || limit.portion.is_none()
-            || !self.book.is_over_budget(limit.id)
-        {
+        if self.loans.recorded.is_zero() || limit.portion.is_none() || !totals.is_over_budget {
             return;
         }
+        let excess = totals.total.saturating_sub(self.book.budget(limit.id));
         let is_adopted = self.loans.adopted.contains(&limit.id);
         for (input, target) in inputs.iter().zip(targets) {
             let most = match is_adopted {
                 true => limit.floor,
                 false => limit.floor.max(input.holding.latest.amount),
             };
-            *target = (*target).min(most);
+            if excess.rate.0 > 0 {
+                target.rate = target.rate.min(most.rate);
+            }
+            if excess.burst.0 > 0 {
+                target.burst = target.burst.min(most.burst);
+            }
         }
     }
 

@@ -222,7 +222,7 @@ impl Leader {
             self.open_budget(limit)
         };
         let mut targets = targets(limit, budget, &inputs, totals);
-        self.stop_growth(limit, &inputs, &mut targets);
+        self.stop_growth(limit, &inputs, totals, &mut targets);
         let mut entries = inputs.iter().zip(step(limit, &inputs, &targets, totals));
         for (part, participant) in participants.iter().enumerate() {
             let (latest, entry) = if participant.role == Role::Shares {

@@ -12,7 +12,8 @@ use weir_coord_core::{
 };
 use weir_model::{
     Nanos, Policy, PolicyVersion, Term,
-    message::{FromNode, LimitReport},
+    message::{FromNode, LimitReport, ToNode},
+    rows::Rows,
 };
 
 use super::{BEGINNING, TIMING, id, member, new_node};
@@ -43,6 +44,8 @@ pub(crate) struct World {
     pub(crate) flooded: Option<usize>,
     /// The tokens that each node has dropped.
     dropped: BTreeMap<usize, u64>,
+    /// The rows of the latest proposal to each node.
+    pub(crate) rows: BTreeMap<usize, Rows>,
     /// True if writes of the active policy fail.
     pub(crate) is_unwritten: bool,
     pub(crate) term: u64,
@@ -75,6 +78,7 @@ impl World {
             unconfirming: BTreeSet::new(),
             flooded: None,
             dropped: BTreeMap::new(),
+            rows: BTreeMap::new(),
             is_unwritten: false,
             term: 1,
             loan,
@@ -150,6 +154,9 @@ impl World {
             match command {
                 Command::Send { to, message } => {
                     let number = (1..=3).find(|number| id(*number) == to).unwrap();
+                    if let ToNode::Propose(propose) = &message {
+                        self.rows.insert(number, propose.rows.clone());
+                    }
                     if !self.disconnected.contains(&number) && !self.deaf.contains(&number) {
                         self.nodes
                             .get_mut(&number)
