@@ -137,11 +137,11 @@ fn spend_all(gates: &[Gate; 3], body: &Value) -> [u64; 3] {
 }
 
 fn take(gate: &Gate, body: &Value) -> Value {
-    call(gate, "take", body)
+    call_once(gate, "take", body)
 }
 
-fn call(gate: &Gate, path: &str, body: &Value) -> Value {
-    serde_json::from_str(&post(gate, path, body).unwrap().body).unwrap()
+fn call_once(gate: &Gate, verb: &str, body: &Value) -> Value {
+    serde_json::from_str(&post(gate, verb, body).unwrap().body).unwrap()
 }
 
 /// Returns the number of calls that a gate admits, one after the other.
@@ -366,7 +366,7 @@ fn one_region_gets_the_whole_limit(gates: &[Gate; 3]) {
         [40, 41].map(|cost| {
             let body =
                 json!({ "action": "quota", "customer": "peeker", "plan": "large", "cost": cost });
-            call(ap, "peek", &body)["allowed"] == true
+            call_once(ap, "peek", &body)["allowed"] == true
         }) == [true, false]
     });
 
@@ -408,7 +408,7 @@ fn parts_add_up(gates: &[Gate; 3]) {
         "limit_unavailable"
     );
     assert_eq!(
-        call(&gates[2], "peek", &of("quota", "3"))["reason"],
+        call_once(&gates[2], "peek", &of("quota", "3"))["reason"],
         "limit_unavailable"
     );
     let unreachable = r#"weir_request_limit_remote_total{limit="quota",outcome="unreachable"}"#;
