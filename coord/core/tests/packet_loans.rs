@@ -31,6 +31,8 @@ const LOWERED: PolicyVersion = PolicyVersion(2);
 const REGIONAL: PolicyVersion = PolicyVersion(3);
 /// The policy with room for a third member, and small floors.
 const ROOMY: PolicyVersion = PolicyVersion(4);
+/// The policy with floors of two fifths.
+const LARGE_FLOORS: PolicyVersion = PolicyVersion(5);
 const PARTNER_PERCENT: u32 = 30;
 
 fn whole() -> Limit {
@@ -47,6 +49,7 @@ fn policy(version: PolicyVersion) -> (PolicyVersion, Policy) {
             is_worldwide: version != REGIONAL,
             ..match version {
                 ROOMY => limit("world", 1_000, 100, 1, false),
+                LARGE_FLOORS => limit("world", 1_000, 100, 400, false),
                 _ => whole(),
             }
         }]
@@ -71,6 +74,11 @@ fn percent(amount: Amount) -> u64 {
 fn held_by(world: &World, host: usize) -> Amount {
     let grants = world.nodes[&host].held();
     grants.map(|grant| grant.effective(world.now)).sum()
+}
+
+/// Returns the per cent that both hosts may spend.
+fn held(world: &World) -> u64 {
+    percent(held_by(world, FIRST).saturating_add(held_by(world, DISCONNECTED)))
 }
 
 /// A region of two idle hosts.
@@ -149,6 +157,37 @@ impl Region {
             ..self.idle_news()
         });
         percent(self.world.leader.borrowed(whole().id))
+    }
+
+    /// Creates a region that has borrowed all of its partner's portion.
+    fn with_loan() -> Self {
+        let mut region = Self::new();
+        let mut offer = region.offer(1);
+        offer.loans[0].amount.rate.0 *= 3;
+        assert_eq!(region.borrow(offer), 30);
+        assert_eq!(held(&region.world), 90);
+        region
+    }
+
+    fn end_loan(&mut self) {
+        let offer = Offer {
+            loans: Vec::new(),
+            ..self.offer(2)
+        };
+        assert_eq!(self.borrow(offer), 0);
+    }
+
+    /// Creates a region whose loan has ended. The second host holds the portion, and misses all further messages. The
+    /// first has shrunk to its floor, while ledger and register keep its 45 %.
+    fn with_unconfirmed_return() -> Self {
+        let mut region = Self::with_loan();
+        region.world.unconfirming.insert(FIRST);
+        region.world.flooded = Some(DISCONNECTED);
+        region.world.ticks(2);
+        region.end_loan();
+        assert!(held(&region.world) <= 60);
+        region.world.deaf.insert(DISCONNECTED);
+        region
     }
 
     /// Receives the demand of a flooded partner for some ticks, and returns the lent per cent.
@@ -351,30 +390,8 @@ fn a_loan_returns_only_when_the_register_lacks_it() {
 /// The lender frees a loan by time too, so shares of different proposals have to fit the portion together.
 #[test]
 fn no_host_grows_back_to_its_share_of_an_ended_loan() {
-    let held =
-        |world: &World| percent(held_by(world, FIRST).saturating_add(held_by(world, DISCONNECTED)));
     for has_new_leader in [true, false] {
-        let mut region = Region::new();
-        let mut offer = region.offer(1);
-        offer.loans[0].amount.rate.0 *= 3;
-        assert_eq!(region.borrow(offer), 30);
-        assert_eq!(held(&region.world), 90);
-        // The first host shrinks, while ledger and register keep its 45 %.
-        region.world.unconfirming.insert(FIRST);
-        region.world.flooded = Some(DISCONNECTED);
-        region.world.ticks(2);
-        let loans = Vec::new();
-        assert_eq!(
-            region.borrow(Offer {
-                loans,
-                ..region.offer(2)
-            }),
-            0
-        );
-        let world = &mut region.world;
-        assert!(held(world) <= 60);
-
-        world.deaf.insert(DISCONNECTED);
+        let world = &mut Region::with_unconfirmed_return().world;
         world.flooded = Some(FIRST);
         if has_new_leader {
             // Both hosts report before the campaign ends.
@@ -391,6 +408,55 @@ fn no_host_grows_back_to_its_share_of_an_ended_loan() {
         world.ticks(3);
         assert_eq!(held(world), 60);
     }
+}
+
+#[test]
+fn a_raised_floor_waits_until_an_ended_loan_has_returned() {
+    let world = &mut Region::with_unconfirmed_return().world;
+    for node in world.nodes.values_mut() {
+        node.prepare_policy(LARGE_FLOORS);
+    }
+    let (version, raised) = policy(LARGE_FLOORS);
+    let floor = raised.limits[0].floor;
+    world.tell(Input::Prepare(version, raised));
+    for tick in 0..TIMING.ticks_in(2 * TIMING.lease) {
+        if world.in_force.version == LARGE_FLOORS {
+            world.unconfirming.clear();
+        }
+        world.ticks(1);
+        assert!(held(world) <= 60, "{} % in tick {tick}", held(world));
+    }
+
+    world.deaf.clear();
+    world.ticks(TIMING.ticks_in(2 * TIMING.lease) as usize);
+    assert!(floor.fits(held_by(world, FIRST)));
+    assert_eq!(held(world), 60);
+}
+
+/// A voter without recent reports is not in the plan, and gets the proposal without shares.
+#[test]
+fn a_reminder_does_not_renew_a_share_of_an_ended_loan() {
+    let mut region = Region::with_loan();
+    region.world.flooded = Some(FIRST);
+    region.world.ticks(2);
+    region.world.disconnected.insert(FIRST);
+    region.world.ticks(2);
+    region.end_loan();
+    let world = &mut region.world;
+    let proposed = |world: &World| percent(world.rows[&FIRST].iter().map(|row| row.amount).sum());
+    assert!(proposed(world) > 60);
+    world.ticks(TIMING.ticks_in(TIMING.proposal_timeout()) as usize);
+    assert_eq!(proposed(world), 0);
+
+    world.disconnected.clear();
+    world.unconfirming.insert(FIRST);
+    world.rows.clear();
+    world.ticks(1);
+    assert!(proposed(world) <= 60, "{} %", proposed(world));
+
+    world.unconfirming.clear();
+    world.ticks(TIMING.ticks_in(TIMING.lease) as usize);
+    assert_eq!(held(world), 60);
 }
 
 #[test]

@@ -70,9 +70,7 @@ impl Leader {
             is_lowered |= !self.book.budget(limit.id).fits(budget);
             self.book.set_budget(limit.id, budget);
         }
-        if !self.lacks_active_policy() {
-            (self.loans.adopted).retain(|limit| self.book.is_over_budget(*limit));
-        }
+        (self.loans.adopted).retain(|limit| self.book.is_over_budget(*limit));
         // A plan in parts could leave the limit out, and renew its shares.
         self.planner.cache.0.is_outdated |= is_lowered && self.is_planned_in_parts();
     }
@@ -93,9 +91,11 @@ impl Leader {
         let excess = totals.total.saturating_sub(self.book.budget(limit.id));
         let is_adopted = self.loans.adopted.contains(&limit.id);
         for (input, target) in inputs.iter().zip(targets) {
+            // A floor that the policy has raised is growth too, until it is reserved.
+            let floor = limit.floor.min(input.reserved);
             let most = match is_adopted {
-                true => limit.floor,
-                false => limit.floor.max(input.holding.latest.amount),
+                true => floor,
+                false => floor.max(input.holding.latest.amount),
             };
             if excess.rate.0 > 0 {
                 target.rate = target.rate.min(most.rate);
@@ -134,7 +134,8 @@ impl Leader {
             .saturating_add(self.lent(limit))
     }
 
-    /// Returns true if the portions have room for the floors of a node, without any loan.
+    /// Returns true if the portions have room for the floors of a node, without any loan. No floor grows while the ledger
+    /// exceeds the budget, for the reason of [`Self::stop_growth`].
     pub(super) fn portions_have_room(
         &self,
         node: NodeId,
@@ -142,11 +143,11 @@ impl Leader {
     ) -> bool {
         let has_room = |limit: &Limit| {
             let more = floor_of(limit).saturating_sub(self.book.floor(node, limit.id));
-            more.fits(
-                limit
-                    .budget
-                    .saturating_sub(self.outlasting_leases(limit.id)),
-            )
+            let room = match self.book.is_over_budget(limit.id) {
+                true => Amount::ZERO,
+                false => (limit.budget).saturating_sub(self.outlasting_leases(limit.id)),
+            };
+            more.fits(room)
         };
         self.loans.recorded.is_zero() || lendable(&self.policies.active).all(has_room)
     }

@@ -52,6 +52,7 @@ impl Leader {
         }
         for (part, changes) in plan.parts.iter().zip(changes) {
             if let Some(member) = self.roster.members.get_mut(&part.node) {
+                member.planned = self.proposals.latest;
                 member.unanswered_since.get_or_insert(now);
                 member.condition.0.record_proposal(now);
                 if let Some(rows) = &mut member.rows.0 {
@@ -250,7 +251,7 @@ impl Leader {
             .participating(now)
             .filter(|(node, _)| is_period_over || self.voters.contains(*node))
             .filter(|(_, member)| {
-                // A member that was not part of the latest proposal has to wait for the next one.
+                // A member that was not sent the latest proposal has to wait for the next one.
                 let is_anchored = member
                     .anchor
                     .is_some_and(|anchor| anchor.generation == self.proposals.latest);
@@ -273,8 +274,14 @@ impl Leader {
                 }
                 continue;
             }
-            let rows = self.rows(*node);
-            self.send_proposal(*node, rows, self.hot.announced(), &mut registers);
+            // The shares of an earlier plan may rest on a loan that has ended since (rule 29).
+            let member = self.roster.members.get(node);
+            if member.is_some_and(|member| member.planned == self.proposals.latest) {
+                let rows = self.rows(*node);
+                self.send_proposal(*node, rows, self.hot.announced(), &mut registers);
+            } else {
+                self.send_proposal(*node, Rows::default(), None, &mut registers);
+            }
         }
         for voter in self.voters.ids() {
             if unanswered.contains(&voter) {

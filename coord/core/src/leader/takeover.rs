@@ -14,7 +14,7 @@
 //! needed.
 //!
 //! Traffic continues meanwhile: nodes spend their grants, and the first proposal of the new term
-//! lets them keep those.
+//! lets them keep those, unless they rest on a loan (rule 29).
 //!
 //! Without the register, a new leader gives away budget that nodes of its predecessor still spend.
 //! Without the former voter sets, a term whose leader failed before it committed hides the voters

@@ -42,6 +42,8 @@ pub(crate) struct Member {
     pub(crate) membership_end: Nanos,
     /// The time of its latest report, or since which this leader waits for one.
     pub(crate) heard_at: Nanos,
+    /// The latest proposal whose plan included it. A voter gets the others too, without shares.
+    pub(crate) planned: Generation,
     /// The start of the lease of the latest proposal.
     pub(crate) anchor: Option<LeaseStart>,
     /// The time of the first proposal since its last answer.
@@ -165,6 +167,7 @@ impl Member {
             may_stop: false,
             membership_end: Nanos::NEVER,
             heard_at: Nanos::ZERO,
+            planned: Generation(0),
             anchor: None,
             unanswered_since: None,
             counts: Vec::new(),
