@@ -33,10 +33,20 @@ const REGIONAL: PolicyVersion = PolicyVersion(3);
 const ROOMY: PolicyVersion = PolicyVersion(4);
 /// The policy with floors of two fifths.
 const LARGE_FLOORS: PolicyVersion = PolicyVersion(5);
+/// The first policy again.
+const RESTORED: PolicyVersion = PolicyVersion(6);
+/// The policy with less rate than the large floors, and more burst.
+const BURSTY: PolicyVersion = PolicyVersion(7);
 const PARTNER_PERCENT: u32 = 30;
 
 fn whole() -> Limit {
     limit("world", 1_000, 100, 10, false)
+}
+
+fn bursty() -> Limit {
+    let mut limit = limit("world", 300, 1_000, 10, false);
+    limit.floor.burst.0 *= 10;
+    limit
 }
 
 fn policy(version: PolicyVersion) -> (PolicyVersion, Policy) {
@@ -50,6 +60,7 @@ fn policy(version: PolicyVersion) -> (PolicyVersion, Policy) {
             ..match version {
                 ROOMY => limit("world", 1_000, 100, 1, false),
                 LARGE_FLOORS => limit("world", 1_000, 100, 400, false),
+                BURSTY => bursty(),
                 _ => whole(),
             }
         }]
@@ -159,14 +170,12 @@ impl Region {
         percent(self.world.leader.borrowed(whole().id))
     }
 
-    /// Creates a region that has borrowed all of its partner's portion.
-    fn with_loan() -> Self {
-        let mut region = Self::new();
-        let mut offer = region.offer(1);
+    /// Borrows the whole portion of the partner.
+    fn begin_loan(&mut self) {
+        let mut offer = self.offer(1);
         offer.loans[0].amount.rate.0 *= 3;
-        assert_eq!(region.borrow(offer), 30);
-        assert_eq!(held(&region.world), 90);
-        region
+        assert_eq!(self.borrow(offer), 30);
+        assert_eq!(held(&self.world), 90);
     }
 
     fn end_loan(&mut self) {
@@ -180,7 +189,8 @@ impl Region {
     /// Creates a region whose loan has ended. The second host holds the portion, and misses all further messages. The
     /// first has shrunk to its floor, while ledger and register keep its 45 %.
     fn with_unconfirmed_return() -> Self {
-        let mut region = Self::with_loan();
+        let mut region = Self::new();
+        region.begin_loan();
         region.world.unconfirming.insert(FIRST);
         region.world.flooded = Some(DISCONNECTED);
         region.world.ticks(2);
@@ -413,12 +423,7 @@ fn no_host_grows_back_to_its_share_of_an_ended_loan() {
 #[test]
 fn a_raised_floor_waits_until_an_ended_loan_has_returned() {
     let world = &mut Region::with_unconfirmed_return().world;
-    for node in world.nodes.values_mut() {
-        node.prepare_policy(LARGE_FLOORS);
-    }
-    let (version, raised) = policy(LARGE_FLOORS);
-    let floor = raised.limits[0].floor;
-    world.tell(Input::Prepare(version, raised));
+    world.begin_to_prepare(LARGE_FLOORS);
     for tick in 0..TIMING.ticks_in(2 * TIMING.lease) {
         if world.in_force.version == LARGE_FLOORS {
             world.unconfirming.clear();
@@ -429,14 +434,47 @@ fn a_raised_floor_waits_until_an_ended_loan_has_returned() {
 
     world.deaf.clear();
     world.ticks(TIMING.ticks_in(2 * TIMING.lease) as usize);
-    assert!(floor.fits(held_by(world, FIRST)));
+    assert_eq!(percent(held_by(world, FIRST)), 24);
     assert_eq!(held(world), 60);
+}
+
+#[test]
+fn a_lowered_floor_keeps_its_room_when_a_loan_ends() {
+    let mut region = Region::new();
+    region.world.prepare(LARGE_FLOORS);
+    region.receive(region.idle_news());
+    region.begin_loan();
+    region.world.flooded = Some(DISCONNECTED);
+    region.world.ticks(2);
+    region.world.unconfirming.insert(FIRST);
+    region.world.begin_to_prepare(RESTORED);
+    region.world.ticks(2);
+    assert_eq!(region.world.in_force.version, RESTORED);
+    region.end_loan();
+    let world = &mut region.world;
+    world.ticks(TIMING.ticks_in(TIMING.proposal_timeout()) as usize);
+    // The first host may still hold its floor of 24 %.
+    assert_eq!(percent(held_by(world, DISCONNECTED)), 36);
+
+    world.unconfirming.clear();
+    world.ticks(TIMING.ticks_in(2 * TIMING.lease) as usize);
+    assert_eq!(percent(held_by(world, DISCONNECTED)), 60);
+}
+
+/// The smaller rate of a floor is written after its larger burst.
+#[test]
+fn a_floor_gains_burst_while_its_rate_exceeds_the_budget() {
+    let world = &mut Region::new().world;
+    world.prepare(LARGE_FLOORS);
+    world.prepare(BURSTY);
+    assert_eq!(world.leader.over_budget().count(), 0);
 }
 
 /// A voter without recent reports is not in the plan, and gets the proposal without shares.
 #[test]
 fn a_reminder_does_not_renew_a_share_of_an_ended_loan() {
-    let mut region = Region::with_loan();
+    let mut region = Region::new();
+    region.begin_loan();
     region.world.flooded = Some(FIRST);
     region.world.ticks(2);
     region.world.disconnected.insert(FIRST);
@@ -490,10 +528,7 @@ fn a_limit_that_becomes_worldwide_shrinks_only_to_its_portion() {
     world.prepare(REGIONAL);
     world.take_over(REGIONAL);
     world.unconfirming.insert(DISCONNECTED);
-    for node in world.nodes.values_mut() {
-        node.prepare_policy(ROOMY);
-    }
-    world.tell(Input::Prepare(ROOMY, policy(ROOMY).1));
+    world.begin_to_prepare(ROOMY);
     world.ticks(2);
     let row = world.rows[&DISCONNECTED].iter().next().unwrap();
     assert_eq!(percent(row.amount), 30);

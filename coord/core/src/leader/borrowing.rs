@@ -14,9 +14,7 @@ use weir_model::{
 };
 
 use super::{parts::loans::lendable, state::Leader};
-use crate::{
-    allocation::AllocationInput, book::LimitTotals, rules::Mutation, timing::lease_expiry_wait_for,
-};
+use crate::{allocation::AllocationInput, rules::Mutation, timing::lease_expiry_wait_for};
 
 const MILLION: u32 = 1_000_000;
 
@@ -75,6 +73,28 @@ impl Leader {
         self.planner.cache.0.is_outdated |= is_lowered && self.is_planned_in_parts();
     }
 
+    /// Returns the amount by which the ledger exceeds the budget of a limit that may have rested on loans.
+    fn excess(&self, limit: &Limit) -> Amount {
+        if self.loans.recorded.is_zero() || limit.portion.is_none() {
+            return Amount::ZERO;
+        }
+        (self.book.total(limit.id)).saturating_sub(self.book.budget(limit.id))
+    }
+
+    /// Returns the amount that a plan has to leave for larger floors of earlier policies, which hosts may still spend.
+    /// The ledger leaves it by itself while it fits the budget.
+    pub(super) fn room_for_former_floors(
+        &self,
+        limit: &Limit,
+        inputs: &[AllocationInput<'_>],
+    ) -> Amount {
+        if self.excess(limit) == Amount::ZERO {
+            return Amount::ZERO;
+        }
+        let floors = inputs.iter().map(|input| input.holding.floor);
+        floors.map(|floor| floor.saturating_sub(limit.floor)).sum()
+    }
+
     /// Keeps every share from growing while the ledger exceeds the budget, since a host that misses the proposal still
     /// spends its share of an earlier one. A register has only upper bounds for those, so a new leader allows only floors.
     /// Rate and burst count separately.
@@ -82,13 +102,12 @@ impl Leader {
         &self,
         limit: &Limit,
         inputs: &[AllocationInput<'_>],
-        totals: LimitTotals,
         targets: &mut [Amount],
     ) {
-        if self.loans.recorded.is_zero() || limit.portion.is_none() || !totals.is_over_budget {
+        let excess = self.excess(limit);
+        if excess == Amount::ZERO {
             return;
         }
-        let excess = totals.total.saturating_sub(self.book.budget(limit.id));
         let is_adopted = self.loans.adopted.contains(&limit.id);
         for (input, target) in inputs.iter().zip(targets) {
             // A floor that the policy has raised is growth too, until it is reserved.
@@ -134,8 +153,8 @@ impl Leader {
             .saturating_add(self.lent(limit))
     }
 
-    /// Returns true if the portions have room for the floors of a node, without any loan. No floor grows while the ledger
-    /// exceeds the budget, for the reason of [`Self::stop_growth`].
+    /// Returns true if the portions have room for the floors of a node, without any loan. No larger rate or burst is
+    /// reserved while the ledger exceeds the budget in it, for the reason of [`Self::stop_growth`].
     pub(super) fn portions_have_room(
         &self,
         node: NodeId,
@@ -143,11 +162,11 @@ impl Leader {
     ) -> bool {
         let has_room = |limit: &Limit| {
             let more = floor_of(limit).saturating_sub(self.book.floor(node, limit.id));
-            let room = match self.book.is_over_budget(limit.id) {
-                true => Amount::ZERO,
-                false => (limit.budget).saturating_sub(self.outlasting_leases(limit.id)),
-            };
+            let excess = self.excess(limit);
+            let room = (limit.budget).saturating_sub(self.outlasting_leases(limit.id));
             more.fits(room)
+                && (more.rate.0 == 0 || excess.rate.0 == 0)
+                && (more.burst.0 == 0 || excess.burst.0 == 0)
         };
         self.loans.recorded.is_zero() || lendable(&self.policies.active).all(has_room)
     }

@@ -219,10 +219,10 @@ impl Leader {
         let budget = if is_hot {
             self.hot.open_budget(limit, &inputs)
         } else {
-            self.open_budget(limit)
+            (self.open_budget(limit)).saturating_sub(self.room_for_former_floors(limit, &inputs))
         };
         let mut targets = targets(limit, budget, &inputs, totals);
-        self.stop_growth(limit, &inputs, totals, &mut targets);
+        self.stop_growth(limit, &inputs, &mut targets);
         let mut entries = inputs.iter().zip(step(limit, &inputs, &targets, totals));
         for (part, participant) in participants.iter().enumerate() {
             let (latest, entry) = if participant.role == Role::Shares {

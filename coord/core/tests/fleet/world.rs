@@ -109,6 +109,12 @@ impl World {
 
     /// Prepares a policy on all connected nodes, so that the leader activates it.
     pub(crate) fn prepare(&mut self, version: PolicyVersion) {
+        self.begin_to_prepare(version);
+        self.ticks(60);
+    }
+
+    /// Does the same without letting time pass.
+    pub(crate) fn begin_to_prepare(&mut self, version: PolicyVersion) {
         for (number, node) in &mut self.nodes {
             if !self.disconnected.contains(number) {
                 node.prepare_policy(version);
@@ -116,7 +122,6 @@ impl World {
         }
         let (version, policy) = (self.policy)(version);
         self.tell(Input::Prepare(version, policy));
-        self.ticks(60);
     }
 
     pub(crate) fn ticks(&mut self, ticks: usize) {
