@@ -48,6 +48,8 @@ pub(crate) struct World {
     pub(crate) rows: BTreeMap<usize, Rows>,
     /// True if writes of the active policy fail.
     pub(crate) is_unwritten: bool,
+    /// True if a leader that steps down gets a successor. Otherwise the test fails.
+    pub(crate) replaces_leaders: bool,
     pub(crate) term: u64,
     loan: Duration,
     pub(crate) now: Nanos,
@@ -80,6 +82,7 @@ impl World {
             dropped: BTreeMap::new(),
             rows: BTreeMap::new(),
             is_unwritten: false,
+            replaces_leaders: false,
             term: 1,
             loan,
             now,
@@ -179,6 +182,9 @@ impl World {
                     self.leader.handle(admitted, self.now);
                 }
                 Command::Activate(version, places) => self.write(version, places),
+                Command::StepDown(_) if self.replaces_leaders => {
+                    self.start_leader(self.in_force.version)
+                }
                 Command::StepDown(reason) => panic!("steps down: {reason:?}"),
                 _ => {}
             }

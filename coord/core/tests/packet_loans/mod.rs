@@ -1,5 +1,7 @@
 //! One region's side of loans of packet limits, with a partner that sends whatever a test needs.
 
+mod endings;
+
 use std::{collections::BTreeMap, time::Duration};
 
 use weir_coord_core::{
@@ -37,10 +39,16 @@ const LARGE_FLOORS: PolicyVersion = PolicyVersion(5);
 const RESTORED: PolicyVersion = PolicyVersion(6);
 /// The policy with less rate than the large floors, and more burst.
 const BURSTY: PolicyVersion = PolicyVersion(7);
+/// From here on, policies alternate between small and large floors.
+const FIRST_GENERATED: PolicyVersion = PolicyVersion(8);
 const PARTNER_PERCENT: u32 = 30;
 
 fn whole() -> Limit {
     limit("world", 1_000, 100, 10, false)
+}
+
+fn large_floors() -> Limit {
+    limit("world", 1_000, 100, 400, false)
 }
 
 fn bursty() -> Limit {
@@ -59,8 +67,9 @@ fn policy(version: PolicyVersion) -> (PolicyVersion, Policy) {
             is_worldwide: version != REGIONAL,
             ..match version {
                 ROOMY => limit("world", 1_000, 100, 1, false),
-                LARGE_FLOORS => limit("world", 1_000, 100, 400, false),
+                LARGE_FLOORS => large_floors(),
                 BURSTY => bursty(),
+                _ if version >= FIRST_GENERATED && version.0 % 2 == 1 => large_floors(),
                 _ => whole(),
             }
         }]
@@ -74,6 +83,11 @@ fn policy(version: PolicyVersion) -> (PolicyVersion, Policy) {
 
 fn partner() -> FleetId {
     FleetId(id(9).0)
+}
+
+fn introduce_partner(world: &mut World) {
+    let regions = BTreeMap::from([(partner(), PARTNER_PERCENT)]);
+    world.leader.set_regions(&regions, world.now);
 }
 
 /// Returns a rate in per cent of the worldwide one.
@@ -107,9 +121,7 @@ impl Region {
     }
 
     fn meet(world: &mut World) -> LoanNews {
-        world
-            .leader
-            .set_regions(&BTreeMap::from([(partner(), PARTNER_PERCENT)]), world.now);
+        introduce_partner(world);
         world.ticks(1);
         world.leader.take_loan_news(world.now).remove(0).1
     }
