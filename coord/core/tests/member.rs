@@ -12,8 +12,10 @@ use weir_coord_core::{
     rules::Rules,
 };
 use weir_model::{
-    Incarnation, PolicyVersion, Term,
-    message::{FromNode, ProposalId, Propose, Refuse, Timestamp, ToNode},
+    Generation, Incarnation, PolicyVersion, Term,
+    health::FleetClock,
+    message::{Commit, FromNode, ProposalId, Propose, Refuse, Timestamp, ToNode},
+    policy::PartsPerMillion,
 };
 
 use crate::{
@@ -63,7 +65,11 @@ fn term(term: u64, leader: usize) -> TermRecord {
 
 /// Returns the proposal that comes before a removal.
 fn withdrawal() -> ToNode {
-    ToNode::Propose(Propose {
+    ToNode::Propose(empty_proposal())
+}
+
+fn empty_proposal() -> Propose {
+    Propose {
         position: ProposalId::default(),
         leader: id(2),
         policy: PolicyVersion(0),
@@ -74,7 +80,47 @@ fn withdrawal() -> ToNode {
         rows: Default::default(),
         hot: None,
         register: None,
-    })
+    }
+}
+
+/// A median is relative to the boot clock in the reports that the leader has, which may be those of an earlier boot.
+#[test]
+fn a_median_counts_only_after_a_proposal_to_this_incarnation() {
+    let position = |generation| ProposalId {
+        term: Term(2),
+        generation: Generation(generation),
+    };
+    let proposal = |generation, incarnation| {
+        let anchor = Timestamp {
+            incarnation: Incarnation(incarnation),
+            at: BEGINNING,
+        };
+        ToNode::Propose(Propose {
+            position: position(generation),
+            anchor,
+            ..empty_proposal()
+        })
+    };
+    let commit = |generation, median| {
+        ToNode::Commit(Commit {
+            position: position(generation),
+            may_stop: false,
+            boot_unix_ms: Some(median),
+            borrowed: PartsPerMillion(0),
+        })
+    };
+    let mut node = registered(1);
+    for (message, clock) in [
+        (proposal(5, 0), FleetClock::Unknown),
+        (commit(5, 1_000), FleetClock::Unknown),
+        (proposal(6, 1), FleetClock::Unknown),
+        (proposal(7, 1), FleetClock::Unknown),
+        (commit(6, 9_000), FleetClock::Median(9_000)),
+        (commit(5, 1_000), FleetClock::Median(9_000)),
+    ] {
+        node.record_leader_message(&message, BEGINNING);
+        assert_eq!(node.fleet_clock(BEGINNING), clock, "{message:?}");
+    }
 }
 
 /// Guarantee 8: ZooKeeper's answer to the take-over arrives after the term of another node.

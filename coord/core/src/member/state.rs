@@ -95,6 +95,9 @@ pub struct Member {
     pub(super) doubts_link_until: Option<Nanos>,
     /// The median clock of the latest commit that had one, and the time of its arrival.
     pub(super) median: Option<(i64, Nanos)>,
+    /// The leader's first proposal that runs from a timestamp of this incarnation. The medians of earlier commits may
+    /// refer to the clock of an earlier boot.
+    pub(super) medians_since: Option<ProposalId>,
     /// The number in the latest [`HostUpdate::RosterSize`]; 0 while this node is no member.
     roster_size: u32,
     pub(super) is_fullness_logged: bool,
@@ -143,6 +146,7 @@ impl Member {
             leads_anyway_until: Nanos::ZERO,
             doubts_link_until: None,
             median: None,
+            medians_since: None,
             roster_size: 0,
             is_fullness_logged: false,
             is_wait_logged: false,
@@ -356,6 +360,7 @@ impl Member {
 
     /// Records a message of the leader as a sign of life.
     pub fn record_leader_message(&mut self, message: &ToNode, now: Nanos) {
+        self.record_median(message, now);
         let term = match message {
             ToNode::Propose(propose) => {
                 self.period = propose.period;
@@ -370,10 +375,6 @@ impl Member {
                     self.last_commit = Some(now);
                     self.candidacy.record_commit();
                 }
-                self.median = commit
-                    .boot_unix_ms
-                    .map(|median| (median, now))
-                    .or(self.median);
                 if commit.may_stop {
                     self.dismissed_in = self.dismissed_in.max(Some(commit.position.term));
                 }

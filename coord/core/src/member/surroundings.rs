@@ -5,6 +5,7 @@ use core::time::Duration;
 use weir_model::{
     Nanos,
     health::{FleetClock, MIN_COMPARED_CLOCKS},
+    message::ToNode,
 };
 
 use super::state::{Member, Membership};
@@ -26,6 +27,22 @@ impl Member {
                 FleetClock::Median(boot_unix_ms)
             }
             _ => FleetClock::Unknown,
+        }
+    }
+
+    /// Stores the median clock of a commit, once the leader has a timestamp of this incarnation.
+    pub(super) fn record_median(&mut self, message: &ToNode, now: Nanos) {
+        let since = self.medians_since;
+        match message {
+            ToNode::Propose(propose) if Some(propose.anchor.incarnation) == self.registration => {
+                let of_same_term = since.filter(|since| since.term == propose.position.term);
+                self.medians_since = of_same_term.or(Some(propose.position));
+            }
+            ToNode::Commit(commit) if since.is_some_and(|since| since <= commit.position) => {
+                let median = commit.boot_unix_ms.map(|median| (median, now));
+                self.median = median.or(self.median);
+            }
+            _ => {}
         }
     }
 
