@@ -93,8 +93,15 @@ impl World {
         let (saved, term) = machine.saved();
         let saved = saved.cloned();
         member.remember_term(term);
-        // The first policy is on every disk from the start. A real host saves a term before any policy.
-        if let Some(saved) = saved.as_ref().filter(|_| term.0 > 0) {
+        // The first policy is on every disk from the start. A real host saves a term before any policy, and has none
+        // from a second fleet that began without one.
+        let is_of_second_fleet = machine
+            .memory()
+            .is_some_and(|memory| memory.term.policy.0 == 0);
+        if let Some(saved) = &saved
+            && term.0 > 0
+            && !(is_of_second_fleet && saved.version == PolicyVersion(1))
+        {
             member.remember_policy(saved.version, saved.policy.clone());
         }
         if let Some(memory) = machine.memory() {
