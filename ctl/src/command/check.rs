@@ -389,7 +389,7 @@ fn summary(policy: &Policy, is_for_fleet: bool) -> String {
     if let Some(names) = worldwide {
         let _ = writeln!(
             text,
-            "Each region has its portion of the worldwide limits: {names}."
+            "Each region has its portion of the worldwide limits and of their floors: {names}."
         );
     }
     text

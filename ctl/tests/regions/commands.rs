@@ -309,7 +309,7 @@ fn worldwide_limits_are_summed_and_reset_in_all_regions() {
     for words in ["status", "limits --region eu"] {
         let page = at_eu(words).output;
         for note in [
-            "35 %, which the table shows",
+            "35 %, which the table shows without loans",
             "worldwide: all; this region has 35 %",
         ] {
             assert!(page.contains(note), "{page}");

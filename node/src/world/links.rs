@@ -242,8 +242,9 @@ fn check_identity(
     Err(match region.fleet {
         None => LinkError::NotJoined,
         Some(fleet) => LinkError::Refused(format!(
-            "the fleet {name} at {address} has left this world, or is another than the expected {fleet}; if the region \
-             is gone for good, apply a regions file with `--powered-off {name}`, which may also leave it out"
+            "the fleet {name} at {address} is still joining, has left this world, or is another than the expected \
+             {fleet}; if this lasts and the region is gone for good, apply a regions file with `--powered-off {name}`, \
+             which may also leave it out"
         )),
     })
 }

@@ -104,7 +104,7 @@ pub(in crate::command) fn note_on_packet_limits<'a>(
     limits: impl Iterator<Item = (&'a String, Option<v1::WorldBudget>)>,
 ) -> String {
     let portions = limits.filter_map(|(name, world)| Some((name, world?.percent)));
-    note(portions, "which the table shows")
+    note(portions, "which the table shows without loans")
 }
 
 /// Returns the same for request limits.
