@@ -97,6 +97,7 @@ impl Leader {
 
     /// Keeps every share from growing while the ledger exceeds the budget, since a host that misses the proposal still
     /// spends its share of an earlier one. A register has only upper bounds for those, so a new leader allows only floors.
+    /// Targets are at least the policy's floor, even if that exceeds the budget, so such a target is cut to the reserved floor.
     /// Rate and burst count separately.
     pub(super) fn stop_growth(
         &self,
@@ -117,10 +118,12 @@ impl Leader {
                 false => floor.max(input.holding.latest.amount),
             };
             if excess.rate.0 > 0 {
-                target.rate = target.rate.min(most.rate);
+                let is_floor = target.rate <= limit.floor.rate;
+                target.rate = (target.rate).min(if is_floor { floor.rate } else { most.rate });
             }
             if excess.burst.0 > 0 {
-                target.burst = target.burst.min(most.burst);
+                let is_floor = target.burst <= limit.floor.burst;
+                target.burst = (target.burst).min(if is_floor { floor.burst } else { most.burst });
             }
         }
     }

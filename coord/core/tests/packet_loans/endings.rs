@@ -24,7 +24,8 @@ enum Health {
 struct Phase {
     ticks: u32,
     health: [Health; 2],
-    flooded: usize,
+    /// Without a flooded host, the partner is flooded instead.
+    flooded: Option<usize>,
     has_loan: bool,
     changes_floors: bool,
     changes_leader: bool,
@@ -41,7 +42,7 @@ prop_compose! {
             Health::Unconfirming,
             Health::Disconnected,
         ])),
-        flooded in select(HOSTS.to_vec()),
+        flooded in prop::option::weighted(0.9, select(HOSTS.to_vec())),
         has_loan in prop::bool::ANY,
         changes_floors in prop::bool::weighted(0.2),
         changes_leader in prop::bool::weighted(0.1),
@@ -56,6 +57,8 @@ struct Run {
     offers: u64,
     /// The time from which the lender may use its whole portion again.
     loan_end: Nanos,
+    /// The amounts that the region has offered, with their ends. The partner acknowledges none.
+    lent: Vec<(Amount, Nanos)>,
 }
 
 impl Run {
@@ -67,6 +70,7 @@ impl Run {
             region,
             offers: 0,
             loan_end: Nanos::ZERO,
+            lent: Vec::new(),
         }
     }
 
@@ -80,7 +84,7 @@ impl Run {
         world.deaf = hosts_with(Health::Deaf);
         world.unconfirming = hosts_with(Health::Unconfirming);
         world.disconnected = hosts_with(Health::Disconnected);
-        world.flooded = Some(phase.flooded);
+        world.flooded = phase.flooded;
         if phase.changes_floors {
             self.policy = FIRST_GENERATED.max(PolicyVersion(self.policy.0 + 1));
         }
@@ -98,7 +102,10 @@ impl Run {
         // A new leader and a returning host read the regions and the policy again.
         introduce_partner(&mut self.region.world);
         self.region.world.begin_to_prepare(self.policy);
-        let mut news = self.region.idle_news();
+        let mut news = match self.region.world.flooded {
+            Some(_) => self.region.idle_news(),
+            None => self.region.flooded_news(),
+        };
         if has_loan {
             self.offers += 1;
             let mut offer = self.region.offer(self.offers);
@@ -108,17 +115,24 @@ impl Run {
             news.offer = Some(offer);
         }
         self.region.receive(news);
+        self.lent.retain(|(_, end)| *end > self.region.world.now);
+        if let Some(offer) = &self.region.news.offer {
+            let end = offer.anchor + offer.length;
+            (self.lent).extend(offer.loans.iter().map(|loan| (loan.amount, end)));
+        }
     }
 
-    /// Checks that the grants fit the portion from the end of the loan on.
+    /// Checks that the grants and the largest offer fit the portion from the end of the loan on.
     fn check(&self) {
         let world = &self.region.world;
         let at = world.now.max(self.loan_end);
         let grants = HOSTS.iter().flat_map(|host| world.nodes[host].held());
         let lasting: Amount = grants.map(|grant| grant.effective(at)).sum();
+        let offers = self.lent.iter().filter(|(_, end)| *end > at);
+        let lent = offers.map(|(amount, _)| amount.rate.0).max().unwrap_or(0);
         assert!(
-            lasting.rate.0 * 100 <= whole().budget.rate.0 * 60,
-            "{lasting:?}"
+            (lasting.rate.0 + lent) * 100 <= whole().budget.rate.0 * 60,
+            "{lasting:?} and {lent}"
         );
     }
 }
@@ -131,7 +145,7 @@ proptest! {
         let recovery = Phase {
             ticks: TIMING.ticks_in(2 * LOAN),
             health: [Health::Good; 2],
-            flooded: FIRST,
+            flooded: Some(FIRST),
             has_loan: false,
             changes_floors: false,
             changes_leader: false,

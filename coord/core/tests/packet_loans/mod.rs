@@ -142,6 +142,18 @@ impl Region {
         }
     }
 
+    /// Returns the news of a partner that could use any amount.
+    fn flooded_news(&self) -> LoanNews {
+        let flooded = |own: &RegionDemand| RegionDemand {
+            demand: UnitsPerSecond::MAX,
+            ..*own
+        };
+        LoanNews {
+            demands: self.news.demands.iter().map(flooded).collect(),
+            ..self.idle_news()
+        }
+    }
+
     /// Passes news to the leader, and lets a tick pass.
     fn receive(&mut self, news: LoanNews) {
         self.world
@@ -215,14 +227,7 @@ impl Region {
     /// Receives the demand of a flooded partner for some ticks, and returns the lent per cent.
     fn lend(&mut self) -> u64 {
         for _ in 0..3 {
-            let demand = RegionDemand {
-                demand: UnitsPerSecond::MAX,
-                ..self.news.demands[0]
-            };
-            self.receive(LoanNews {
-                demands: vec![demand],
-                ..self.idle_news()
-            });
+            self.receive(self.flooded_news());
         }
         self.lent()
     }
@@ -450,6 +455,20 @@ fn a_raised_floor_waits_until_an_ended_loan_has_returned() {
     assert_eq!(held(world), 60);
 }
 
+/// The region has lent nearly all, so the larger floors cannot be reserved.
+#[test]
+fn a_floor_that_is_not_reserved_keeps_no_share_of_an_ended_loan() {
+    let mut region = Region::new();
+    region.lend();
+    assert_eq!(region.borrow(region.offer(1)), 10);
+    region.world.begin_to_prepare(LARGE_FLOORS);
+    region.world.ticks(2);
+    assert_eq!(region.world.in_force.version, LARGE_FLOORS);
+    assert_eq!((held(&region.world), region.lent()), (12, 59));
+    region.end_loan();
+    assert_eq!((held(&region.world), region.lent()), (2, 59));
+}
+
 #[test]
 fn a_lowered_floor_keeps_its_room_when_a_loan_ends() {
     let mut region = Region::new();
@@ -558,18 +577,13 @@ fn a_region_that_has_lent_all_takes_back_the_floor_of_a_new_host() {
     let newcomer = region.world.nodes.get_mut(&NEWCOMER).unwrap();
     newcomer.set_policy(ROOMY, []);
     for _ in 0..10 {
-        let demand = RegionDemand {
-            demand: UnitsPerSecond::MAX,
-            ..region.news.demands[0]
-        };
         let latest = region.news.offer.as_ref().map(|offer| OfferId {
             lender: region.news.sender,
             generation: offer.generation,
         });
         region.receive(LoanNews {
-            demands: vec![demand],
             acknowledged: latest,
-            ..region.idle_news()
+            ..region.flooded_news()
         });
     }
     assert!(region.world.is_admitted());
@@ -629,14 +643,9 @@ fn a_longer_loan_needs_a_new_term() {
     region
         .world
         .ticks(TIMING.ticks_in(3 * TIMING.lease) as usize);
-    let demand = RegionDemand {
-        demand: UnitsPerSecond::MAX,
-        ..region.news.demands[0]
-    };
     region.receive(LoanNews {
         lease: 2 * TIMING.lease,
-        demands: vec![demand],
-        ..region.idle_news()
+        ..region.flooded_news()
     });
     assert_eq!(region.news.offer, None);
     assert_eq!(
