@@ -83,44 +83,60 @@ fn empty_proposal() -> Propose {
     }
 }
 
+fn position(generation: u64) -> ProposalId {
+    ProposalId {
+        term: Term(2),
+        generation: Generation(generation),
+    }
+}
+
+fn proposal_to(incarnation: u64, generation: u64) -> ToNode {
+    let anchor = Timestamp {
+        incarnation: Incarnation(incarnation),
+        at: BEGINNING,
+    };
+    ToNode::Propose(Propose {
+        position: position(generation),
+        anchor,
+        ..empty_proposal()
+    })
+}
+
+fn commit_with_median(generation: u64, median: i64) -> ToNode {
+    ToNode::Commit(Commit {
+        position: position(generation),
+        may_stop: false,
+        boot_unix_ms: Some(median),
+        borrowed: PartsPerMillion(0),
+    })
+}
+
 /// A median is relative to the boot clock in the reports that the leader has, which may be those of an earlier boot.
 #[test]
 fn a_median_counts_only_after_a_proposal_to_this_incarnation() {
-    let position = |generation| ProposalId {
-        term: Term(2),
-        generation: Generation(generation),
-    };
-    let proposal = |generation, incarnation| {
-        let anchor = Timestamp {
-            incarnation: Incarnation(incarnation),
-            at: BEGINNING,
-        };
-        ToNode::Propose(Propose {
-            position: position(generation),
-            anchor,
-            ..empty_proposal()
-        })
-    };
-    let commit = |generation, median| {
-        ToNode::Commit(Commit {
-            position: position(generation),
-            may_stop: false,
-            boot_unix_ms: Some(median),
-            borrowed: PartsPerMillion(0),
-        })
-    };
     let mut node = registered(1);
     for (message, clock) in [
-        (proposal(5, 0), FleetClock::Unknown),
-        (commit(5, 1_000), FleetClock::Unknown),
-        (proposal(6, 1), FleetClock::Unknown),
-        (proposal(7, 1), FleetClock::Unknown),
-        (commit(6, 9_000), FleetClock::Median(9_000)),
-        (commit(5, 1_000), FleetClock::Median(9_000)),
+        (proposal_to(0, 5), FleetClock::Unknown),
+        (commit_with_median(5, 1_000), FleetClock::Unknown),
+        (proposal_to(1, 6), FleetClock::Unknown),
+        (proposal_to(1, 7), FleetClock::Unknown),
+        (commit_with_median(6, 9_000), FleetClock::Median(9_000)),
+        (commit_with_median(5, 1_000), FleetClock::Median(9_000)),
     ] {
         node.record_leader_message(&message, BEGINNING);
         assert_eq!(node.fleet_clock(BEGINNING), clock, "{message:?}");
     }
+}
+
+/// After ZooKeeper has lost data, a host keeps the higher number in its reports.
+#[test]
+fn a_median_counts_after_a_registration_with_a_lower_number() {
+    let mut node = registered(1);
+    let _ = node.registered(Incarnation(1_000));
+    let _ = node.registered(Incarnation(20));
+    node.record_leader_message(&proposal_to(1_000, 5), BEGINNING);
+    node.record_leader_message(&commit_with_median(5, 9_000), BEGINNING);
+    assert_eq!(node.fleet_clock(BEGINNING), FleetClock::Median(9_000));
 }
 
 /// Guarantee 8: ZooKeeper's answer to the take-over arrives after the term of another node.

@@ -185,6 +185,7 @@ impl Member {
         self.at_least = stored.term;
         self.term = None;
         self.newest_message = None;
+        self.reported = None;
         self.policies.drop_saved();
         self.leader_search = Default::default();
         self.candidacy.forget_term();

@@ -55,6 +55,8 @@ pub struct Member {
     /// The registered nodes that have left the roster. A removed node sends no reports.
     departed: BTreeSet<NodeId>,
     pub(super) registration: Option<Incarnation>,
+    /// The incarnation in the host's reports. It is higher than the registration after ZooKeeper has lost data.
+    pub(super) reported: Option<Incarnation>,
     pub(super) membership: Membership,
     pub(super) is_connected: bool,
     /// The latest tick with a connection to ZooKeeper.
@@ -121,6 +123,7 @@ impl Member {
             live: Vec::new(),
             departed: BTreeSet::new(),
             registration: None,
+            reported: None,
             membership: Membership::default(),
             is_connected: false,
             connected_at: Nanos::ZERO,
@@ -247,11 +250,12 @@ impl Member {
     /// Returns the update for a new incarnation. In a fleet that never had a leader, a voter cannot have lost a
     /// promise, so it votes at once.
     fn start_incarnation(
-        &self,
+        &mut self,
         incarnation: Incarnation,
         term: Term,
         longest_lease: Duration,
     ) -> HostUpdate {
+        self.reported = self.reported.max(Some(incarnation));
         HostUpdate::StartIncarnation {
             incarnation,
             term,

@@ -34,7 +34,7 @@ impl Member {
     pub(super) fn record_median(&mut self, message: &ToNode, now: Nanos) {
         let since = self.medians_since;
         match message {
-            ToNode::Propose(propose) if Some(propose.anchor.incarnation) == self.registration => {
+            ToNode::Propose(propose) if Some(propose.anchor.incarnation) == self.reported => {
                 let of_same_term = since.filter(|since| since.term == propose.position.term);
                 self.medians_since = of_same_term.or(Some(propose.position));
             }
