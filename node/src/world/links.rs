@@ -242,7 +242,7 @@ fn check_identity(
     Err(match region.fleet {
         None => LinkError::NotJoined,
         Some(fleet) => LinkError::Refused(format!(
-            "the fleet {name} at {address} is still joining, has left this world, or is another than the expected \
+            "the fleet {name} at {address} is still joining, has left this world, or is not the expected \
              {fleet}; if this lasts and the region is gone for good, apply a regions file with `--powered-off {name}`, \
              which may also leave it out"
         )),
