@@ -3,7 +3,7 @@
 use proptest::{prelude::*, sample::select, test_runner::RngSeed};
 use weir_model::{Amount, Nanos, PolicyVersion};
 
-use super::{FIRST_GENERATED, LOAN, Region, held, introduce_partner, whole};
+use super::{FIRST_GENERATED, LOAN, Region, held, introduce_partner, policy, whole};
 use crate::fleet::{
     TIMING,
     world::{DISCONNECTED, FIRST},
@@ -110,6 +110,7 @@ impl Run {
             self.offers += 1;
             let mut offer = self.region.offer(self.offers);
             offer.loans[0].amount.rate.0 *= 3;
+            offer.loans[0].amount.burst.0 = whole().budget.burst.0 * 3 / 10;
             offer.length = TIMING.lease_expiry_wait() + TIMING.tick * 3 / 2;
             self.loan_end = offer.anchor + offer.length;
             news.offer = Some(offer);
@@ -129,10 +130,11 @@ impl Run {
         let grants = HOSTS.iter().flat_map(|host| world.nodes[host].held());
         let lasting: Amount = grants.map(|grant| grant.effective(at)).sum();
         let offers = self.lent.iter().filter(|(_, end)| *end > at);
-        let lent = offers.map(|(amount, _)| amount.rate.0).max().unwrap_or(0);
+        let lent = offers.fold(Amount::ZERO, |most, (amount, _)| most.max(*amount));
+        let portion = policy(PolicyVersion(1)).1.limits[0].budget;
         assert!(
-            (lasting.rate.0 + lent) * 100 <= whole().budget.rate.0 * 60,
-            "{lasting:?} and {lent}"
+            lasting.saturating_add(lent).fits(portion),
+            "{lasting:?} and {lent:?}"
         );
     }
 }
