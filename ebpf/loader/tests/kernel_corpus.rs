@@ -16,6 +16,8 @@ use crate::{
 
 /// Minimum length of a frame in a test run: an Ethernet header.
 const SHORTEST: usize = 14;
+/// The length of a frame with an MTU of 9,000.
+const JUMBO: usize = 9_014;
 
 fn frames() -> Vec<Fixture> {
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../limiter/tests/corpus");
@@ -93,6 +95,13 @@ fn the_kernel_handles_the_corpus_correctly() {
 fn the_tc_hook_handles_the_corpus_correctly() {
     let mut frames = frames();
     frames.retain(|frame| can_run_at_tc(&frame.bytes));
+    TestHost::run(|host| {
+        // Up to Linux 6.18, a test run at tc takes less than a page. `kernel_tc` sends jumbo frames over a link.
+        if let Err(error) = host.load_detached_in(AttachMode::Tc).run_frame(&[0; JUMBO]) {
+            println!("this kernel cannot run a jumbo frame: {error}");
+            frames.retain(|frame| frame.bytes.len() < JUMBO);
+        }
+    });
     check_corpus(AttachMode::Tc, &frames);
 }
 
