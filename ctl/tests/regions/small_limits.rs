@@ -82,7 +82,7 @@ fn check_takes_the_portions_from_a_regions_file_among_its_files() {
         &[
             "limits:7:9: note",
             "limits:6:9: warning",
-            "worldwide limits: dns",
+            "worldwide limits and of their floors: dns",
         ],
     );
 
