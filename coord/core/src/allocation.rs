@@ -36,6 +36,14 @@ pub struct AllocationInput<'b> {
     pub holding: &'b Holding,
 }
 
+impl AllocationInput<'_> {
+    /// Returns the limit's floor as far as it is reserved. A new policy may have raised it while the roster still has the
+    /// old one.
+    pub(crate) fn floor(&self, limit: &Limit) -> Amount {
+        limit.floor.min(self.reserved)
+    }
+}
+
 /// Returns the target of each participant for `limit`, floors included. `budget` is the amount for
 /// all hosts; the amounts that absent nodes may still hold are subtracted from it.
 #[must_use]
@@ -295,8 +303,7 @@ pub fn step<'a>(
         let before = input.holding.envelope;
         // A node may grow up to its own envelope without using free budget.
         let reachable = before.saturating_add(free);
-        // A new policy may have raised the floor while the roster still has the old one.
-        let floor = limit.floor.min(input.reserved);
+        let floor = input.floor(limit);
         let floor = if floor.fits(reachable) {
             floor
         } else {

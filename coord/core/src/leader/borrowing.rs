@@ -112,7 +112,7 @@ impl Leader {
         let is_adopted = self.loans.adopted.contains(&limit.id);
         for (input, target) in inputs.iter().zip(targets) {
             // A floor that the policy has raised is growth too, until it is reserved.
-            let floor = limit.floor.min(input.reserved);
+            let floor = input.floor(limit);
             let most = match is_adopted {
                 true => floor,
                 false => floor.max(input.holding.latest.amount),

@@ -316,13 +316,7 @@ fn a_late_offer_does_not_restore_a_returned_loan() {
     let mut region = Region::new();
     let late = region.offer(1);
     assert_eq!(region.borrow(late.clone()), 10);
-    assert_eq!(
-        region.borrow(Offer {
-            loans: Vec::new(),
-            ..region.offer(2)
-        }),
-        0
-    );
+    region.end_loan();
     assert_eq!(
         region.news.acknowledged.map(|offer| offer.generation),
         Some(Generation(2))
@@ -595,13 +589,7 @@ fn a_lowered_portion_waits_for_the_loans() {
     for version in [LOWERED, REGIONAL] {
         let mut region = Region::new();
         region.lend();
-        let (_, next) = policy(version);
-        region
-            .world
-            .nodes
-            .values_mut()
-            .for_each(|node| node.prepare_policy(version));
-        region.world.tell(Input::Prepare(version, next));
+        region.world.begin_to_prepare(version);
         region.world.ticks(15);
         assert_eq!(
             region.world.leader.check_portion(20),
