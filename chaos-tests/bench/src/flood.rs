@@ -15,12 +15,15 @@ use weir_chaos::{
 use crate::{
     frame::{self, Family},
     testbed::Site,
+    traffic::Traffic,
 };
 
 /// Frames of a full burst. The ring of a veth interface holds 256.
 pub(crate) const FULL_BURST: u32 = 192;
-/// Interval between two bursts. With full bursts every variant gets 192,000 packets/s.
+/// Interval between two bursts.
 const PERIOD: Duration = Duration::from_millis(1);
+/// The rate of full bursts.
+pub(crate) const FRAMES_PER_SECOND: u32 = FULL_BURST * (1_000 / PERIOD.as_millis() as u32);
 
 /// Step between successive sources in the second order. It is prime, so every source gets its turn.
 const SECOND_STEP: u32 = 611_953;
@@ -32,6 +35,8 @@ pub(crate) struct Flood {
     sources: u32,
     next_source: u32,
     step: u32,
+    /// The frames to send instead of those of the pool.
+    traffic: Option<Traffic>,
     frames: Vec<Vec<u8>>,
     offered: u64,
 }
@@ -45,6 +50,7 @@ impl Flood {
             sources,
             next_source: 0,
             step: 1,
+            traffic: None,
             frames: vec![frame::template(family); BATCH],
             offered: 0,
         })
@@ -61,12 +67,21 @@ impl Flood {
         self.step = SECOND_STEP;
     }
 
+    /// Replaces the pool by a kind of traffic.
+    pub(crate) const fn switch_to(&mut self, traffic: Traffic) {
+        self.traffic = Some(traffic);
+    }
+
     /// Sends frames from the next sources.
     pub(crate) fn burst(&mut self, frames: u32) -> Result<()> {
         let mut left = frames as usize;
         while left > 0 {
             let batch = left.min(BATCH);
-            for frame in &mut self.frames[..batch] {
+            for (number, frame) in (self.offered..).zip(&mut self.frames[..batch]) {
+                if let Some(traffic) = self.traffic {
+                    *frame = traffic.frame(number as u32);
+                    continue;
+                }
                 frame::set_source(frame, self.family, self.next_source);
                 self.next_source = (self.next_source + self.step) % self.sources;
             }

@@ -104,6 +104,18 @@ pub(crate) fn set_source4(frame: &mut [u8], source: Ipv4Addr) {
     header[10..12].copy_from_slice(&checksum.to_be_bytes());
 }
 
+/// Writes the source port and the destination port of an IPv4 frame, which has no checksum over them.
+pub(crate) fn set_ports4(frame: &mut [u8], ports: [u16; 2]) {
+    frame[ETHERNET + HEADER4..][..4].copy_from_slice(ports.map(u16::to_be_bytes).as_flattened());
+}
+
+/// Inserts a tag of IEEE 802.1Q.
+pub(crate) fn add_tag(frame: &mut Vec<u8>, vlan: u16) {
+    const ETHERTYPE: usize = 12;
+    let tag = [0x8100, vlan].map(u16::to_be_bytes);
+    frame.splice(ETHERTYPE..ETHERTYPE, tag.into_iter().flatten());
+}
+
 /// Returns the source address of a frame.
 pub(crate) fn source(frame: &[u8], family: Family) -> IpAddr {
     match family {

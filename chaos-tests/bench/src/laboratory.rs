@@ -18,11 +18,12 @@ use crate::{
     flood::{FULL_BURST, Flood, paced},
     footprint::Footprint,
     frame::{self, Family},
-    instructions,
+    instructions::{self, Work},
     plan::Group,
     processor::{CPU, run_with_priority},
     row::{Conditions, Method, Row, Sample, median},
     testbed::{ReceivingThreads, Site, Testbed},
+    traffic::Traffic,
     variant::{Allowance, Installed, Variant, count_behind},
 };
 
@@ -32,7 +33,7 @@ const MAX_PASSES: usize = 10;
 /// packet after each pause.
 const MIN_BURSTS: u32 = 10;
 /// Part of the packets with the expected verdict from which a variant is considered ready.
-const READY_PART: f64 = 0.995;
+const READY_PART: f64 = 0.99;
 /// Minimum part of the received packets with the expected verdict.
 const MIN_JUDGED_PART: f64 = 0.98;
 /// Size that exceeds the private caches of a CPU. Shared caches cannot be emptied from one CPU.
@@ -176,7 +177,8 @@ impl Laboratory {
         let site = &active.site;
         let program = AttachedProgram::at(site)?;
         // Rules of netfilter come after the counter's hook, so they drop and count all packets themselves.
-        let is_counted_behind = verdict == Verdict::Pass && program.is_some();
+        let is_counted_behind =
+            verdict == Verdict::Pass && (program.is_some() || variant.is_edge_at_tc());
         let behind = is_counted_behind.then(|| count_behind(site)).transpose()?;
         Ok(Subject {
             name: variant.name(),
@@ -311,6 +313,17 @@ impl Subject {
             self.expected_verdict(),
         );
         count.map(Some).with_context(|| self.name.clone())
+    }
+
+    /// Returns the work of this build's XDP program for a packet of some traffic.
+    pub(crate) fn work(&self, traffic: Traffic) -> Result<Work> {
+        let program = self.program.as_ref().context("no XDP program")?;
+        instructions::work(program, traffic, self.expected_verdict())
+    }
+
+    /// Sends some traffic from now on, instead of the frames of its pool.
+    pub(crate) const fn send(&mut self, traffic: Traffic) {
+        self.flood.switch_to(traffic);
     }
 
     const fn expected_verdict(&self) -> u32 {

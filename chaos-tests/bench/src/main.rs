@@ -4,6 +4,7 @@ mod accuracy;
 mod added;
 mod against;
 mod attached;
+mod edge;
 mod experiment;
 mod features;
 mod flood;
@@ -22,6 +23,7 @@ mod record;
 mod report;
 mod row;
 mod testbed;
+mod traffic;
 mod variant;
 
 use std::{env, fmt::Display, path::PathBuf, process::ExitCode, time::Duration};
@@ -31,7 +33,7 @@ use clap::{Args, Parser};
 use serde::Serialize;
 use weir_chaos::interrupt;
 
-use crate::{against::Comparison, laboratory::Laboratory, report::Report};
+use crate::{against::Comparison, edge::EdgeCosts, laboratory::Laboratory, report::Report};
 
 /// Measure the data plane or idle daemons
 ///
@@ -85,6 +87,9 @@ struct DataPlane {
     /// Measure only what a drop costs at the tc hook, beside native XDP and nftables
     #[arg(long, conflicts_with_all = ["against", "bans", "experiment", "gate", "prefer", "record"])]
     hooks: bool,
+    /// Measure only the edge policy: limits, a block list and bans together, beside nftables
+    #[arg(long, conflicts_with_all = ["against", "bans", "experiment", "gate", "hooks", "prefer", "record"])]
+    edge: bool,
     /// Print one JSON object on standard output; progress goes to standard error
     #[arg(long)]
     json: bool,
@@ -94,10 +99,10 @@ struct DataPlane {
     /// Length of a window in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 200)]
     window: u64,
-    /// Fail if a ratio is below its bar, or a packet executes too many instructions
+    /// Fail also if a ratio is below its bar, and not only if a packet executes too many instructions
     #[arg(long)]
     gate: bool,
-    /// Fail only for the instructions, which do not depend on the machine
+    /// Fail only for the instructions, which do not depend on the machine; this is the default
     #[arg(long, conflicts_with_all = ["against", "bans", "experiment", "hooks", "prefer"])]
     gate_instructions: bool,
     /// File with the bars
@@ -199,6 +204,14 @@ impl DataPlane {
             print(&added::Costs::measure(&open()?, &feature)?, self.json)?;
             return Ok(true);
         }
+        if self.edge {
+            let costs = EdgeCosts::measure(&open()?)?;
+            match self.json {
+                true => println!("{}", serde_json::json!({ "edge": costs })),
+                false => print!("{costs}"),
+            }
+            return Ok(report_misses(&costs.misses()));
+        }
         if let (Some(commit), Some(other)) = (self.against, self.against_node) {
             let builds = [weir_node.as_path(), &other];
             let pools: &[u32] = match (self.sources.is_empty(), self.quick) {
@@ -225,14 +238,18 @@ impl DataPlane {
             record::report(&report, &options)?;
         }
         let mut misses = gate::misses(&bars, &report.ratios);
-        if self.gate || self.gate_instructions {
-            misses.extend(features::misses(&report.features));
-        }
-        for miss in &misses {
-            eprintln!("missed: {miss}");
-        }
-        Ok(misses.is_empty())
+        misses.extend(features::misses(&report.features));
+        misses.extend(report.edge.misses());
+        Ok(report_misses(&misses))
     }
+}
+
+/// Prints the missed bars and bounds. Returns true if there are none.
+fn report_misses(misses: &[String]) -> bool {
+    for miss in misses {
+        eprintln!("missed: {miss}");
+    }
+    misses.is_empty()
 }
 
 fn print(figures: &(impl Serialize + Display), json: bool) -> Result<()> {

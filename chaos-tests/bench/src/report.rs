@@ -8,6 +8,7 @@ use weir_chaos::{environment::Environment, progress};
 
 use crate::{
     accuracy::{self, AccuracyRow},
+    edge::EdgeCosts,
     features::{self, FeatureRow},
     goodput::{self, GoodputRow},
     laboratory::Laboratory,
@@ -46,6 +47,8 @@ pub(crate) struct Report {
     /// Rows with emptied caches, and rows for IPv6.
     pub further_rows: Vec<Row>,
     pub features: Vec<FeatureRow>,
+    #[serde(default)]
+    pub edge: EdgeCosts,
     /// Accuracy with one source that is too fast, on one CPU and on two.
     pub accuracy: Vec<AccuracyRow>,
     /// Latency of a well-behaved client under attack.
@@ -77,7 +80,10 @@ impl Report {
         let goodput = progress::step("a good client under attack", || {
             goodput::measure(laboratory, &plan::latency(weir_node), levels, window)
         })?;
-        Ok(Self::new(rows, features, accuracy, goodput))
+        let mut report = Self::new(rows, features, accuracy, goodput);
+        report.edge = EdgeCosts::measure(laboratory)?;
+        report.ratios.extend(report.edge.ratios());
+        Ok(report)
     }
 
     /// Sorts rows into their tables and adds ratios.
@@ -109,6 +115,7 @@ impl Report {
             ratios: by_key,
             further_rows,
             features,
+            edge: EdgeCosts::default(),
             accuracy,
             goodput,
             environment: Environment::here(),
@@ -124,7 +131,7 @@ impl Report {
                     writeln!(text, "| {} | {count:.0} |", row.feature)?;
                 }
             }
-            Ok(())
+            write!(text, "\n{}", self.edge.counts())
         })
     }
 
@@ -148,6 +155,7 @@ impl Report {
              other handles one, so Weir is faster above 1.\n"
         )?;
         write_ratios(text, &self.ratios)?;
+        write!(text, "\n## The edge policy\n\n{}", self.edge.times())?;
         if !self.features.is_empty() {
             writeln!(text, "\n## Each feature by itself\n")?;
             writeln!(text, "One source, by the method `test-run`.\n")?;
@@ -210,7 +218,12 @@ fn distinct<T: PartialEq>(values: impl Iterator<Item = T>) -> Vec<T> {
 }
 
 fn write_ratios(text: &mut fmt::Formatter<'_>, ratios: &BTreeMap<String, Ratios>) -> fmt::Result {
-    let mut keys: Vec<&String> = ratios.values().flat_map(BTreeMap::keys).collect();
+    // The ratios of the edge policy have a table of their own.
+    let ratios = ratios.iter().filter(|(name, _)| !name.starts_with("edge_"));
+    let mut keys: Vec<&String> = ratios
+        .clone()
+        .flat_map(|(_, ratios)| ratios.keys())
+        .collect();
     keys.sort_by_key(|key| key.parse::<u32>().unwrap_or(u32::MAX));
     keys.dedup();
     write!(text, "| packets to one of |")?;

@@ -26,9 +26,6 @@ use crate::{
     typed::Raw,
 };
 
-/// Maximum number of CPUs that a kernel supports.
-const MOST_CPUS: u32 = 8_192;
-
 /// A policy that was written, but is not active yet.
 pub struct PreparedTables {
     generation: u64,
@@ -85,7 +82,7 @@ impl Dataplane {
             key_seed: self.key_seed,
             has_unleased_share: self.has_unleased_share,
             keeps_key_shares: self.keeps_key_shares,
-            cpus: aya::util::nr_cpus().map_or(MOST_CPUS, |cpus| cpus as u32),
+            cpus: self.possible_cpus,
         };
         let tables = compile(policy, capacity)?;
         let buckets = self.create_buckets(&tables)?;

@@ -15,6 +15,7 @@ use crate::{
     hot_keys::HotKeys,
     maintenance::Maintenance,
     maps::{self, Maps},
+    options::LoadOptions,
     pins::PinGroup,
     programs::Programs,
     slots::{Bucket, Slots},
@@ -48,6 +49,8 @@ pub struct Dataplane {
     /// See [`Dataplane::limit_management`].
     pub(crate) limits_management: bool,
     pub(crate) key_seed: u64,
+    /// See [`Cpus::possible`](crate::Cpus::possible).
+    pub(crate) possible_cpus: u32,
     pub(crate) maintenance: Maintenance,
     /// The slots with rules on each side, if they are known.
     pub(crate) used: [Option<Vec<u32>>; 2],
@@ -73,7 +76,7 @@ impl Dataplane {
         maps: Maps,
         programs: Programs,
         test_clock: Option<Array<MapData, u64>>,
-        membership_end: Nanos,
+        options: &LoadOptions,
     ) -> Result<Self, DataplaneError> {
         let key_seed = maps.key_seed.get(&0, 0);
         let mut dataplane = Self {
@@ -91,7 +94,8 @@ impl Dataplane {
             version: PolicyVersion(0),
             has_unleased_share: true,
             keeps_key_shares: false,
-            membership_end,
+            membership_end: options.membership_end,
+            possible_cpus: options.cpus.possible,
             limits_management: false,
             inherited: Inherited::default(),
             coverage: None,

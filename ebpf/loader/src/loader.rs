@@ -264,13 +264,8 @@ impl Loading<'_> {
             .programs()
             .duplicate()
             .map_err(|source| refused("the programs", source))?;
-        Dataplane::adopt(
-            maps,
-            programs,
-            object.take_test_clock(),
-            self.options.membership_end,
-        )
-        .map_err(|source| refused("the pinned state", source))
+        Dataplane::adopt(maps, programs, object.take_test_clock(), self.options)
+            .map_err(|source| refused("the pinned state", source))
     }
 
     /// Attaches the programs, and keeps all changes from then on.

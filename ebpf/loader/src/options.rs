@@ -26,7 +26,7 @@ pub struct LoadOptions {
     pub inside: Vec<String>,
     /// False makes a kernel with tcx use `clsact`, as older ones do. That is for tests.
     pub may_use_tcx: bool,
-    /// The CPUs, for the size of new counters.
+    /// The CPUs, for the size of new counters and of prepayments.
     pub cpus: Cpus,
     /// Traffic that passes before any limit is checked. Only a load changes it.
     pub management: Vec<ManagementEntry>,
@@ -204,7 +204,9 @@ impl Cpus {
     /// Reads the numbers of this host.
     #[must_use]
     pub fn of_this_host() -> Self {
-        let possible = aya::util::nr_cpus().unwrap_or(1) as u32;
+        /// Maximum number of CPUs that a kernel supports.
+        const MOST: usize = 8_192;
+        let possible = aya::util::nr_cpus().unwrap_or(MOST) as u32;
         let online = aya::util::online_cpus().map_or(possible, |online| online.len() as u32);
         Self { online, possible }
     }

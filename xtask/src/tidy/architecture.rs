@@ -46,7 +46,7 @@ weir-reference:
 weir-plot:
 weir-chaos-arguments:
 weir-chaos: weir-bpf-builder weir-chaos-arguments weir-language weir-model weir-plot weir-reference
-weir-bench: weir-abi weir-chaos weir-language weir-loader weir-model weir-plot
+weir-bench: weir-abi weir-chaos weir-language weir-loader weir-model weir-object weir-plot
 weir-sim: weir-bucket weir-coord-core weir-gate-core weir-known weir-model weir-reference
 weir-control-bench: weir-coord weir-coord-core weir-model weir-proto weir-sim
 weir-bench-servers:

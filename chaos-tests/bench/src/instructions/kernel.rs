@@ -1,14 +1,15 @@
-//! The memory, maps and helper functions of an interpreted program.
+//! The maps and helper functions of an interpreted program.
 //!
 //! A value is copied from the real map at its first lookup. Values of CPUs begin as zeros, and the clock is virtual.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Context as _, Result, bail};
-use aya::maps::MapInfo;
-use weir_abi::maps::{CAST_TO_RECORD, SWITCHES};
+use aya::maps::{MapInfo, MapType};
+use weir_abi::maps::{CAST_TO_RECORD, EVENTS, KNOWN, SWITCHES};
 use weir_chaos::clock;
 
+use super::memory::{Memory, Sharing};
 use crate::attached::read_value;
 
 /// The sampling interval that a daemon chooses at ten million packets a second. An idle one samples every packet.
@@ -16,39 +17,6 @@ const SAMPLING: u32 = 1_024;
 /// The maps whose first word is that interval, in this version and in earlier ones.
 const SAMPLING_MAPS: [&str; 2] = [SWITCHES, "SAMPLING"];
 const TICK: Duration = Duration::from_millis(4);
-/// The start of the memory consists of zeros, so that no value has the address 0.
-const ZERO_BYTES: usize = 256;
-
-/// The address space of the program.
-pub(super) struct Memory(Vec<u8>);
-
-impl Memory {
-    /// Adds a value, and returns its address.
-    pub(super) fn add(&mut self, value: &[u8]) -> u64 {
-        let address = self.0.len().next_multiple_of(64);
-        self.0.resize(address, 0);
-        self.0.extend(value);
-        address as u64
-    }
-
-    pub(super) fn at(&mut self, address: u64, bytes: usize) -> Result<&mut [u8]> {
-        let rest = self.0.get_mut(address as usize..);
-        rest.and_then(|rest| rest.get_mut(..bytes))
-            .context("an access is outside the memory")
-    }
-
-    pub(super) fn load(&mut self, address: u64, bytes: usize) -> Result<u64> {
-        let mut word = [0; 8];
-        word[..bytes].copy_from_slice(self.at(address, bytes)?);
-        Ok(u64::from_le_bytes(word))
-    }
-
-    pub(super) fn store(&mut self, address: u64, bytes: usize, value: u64) -> Result<()> {
-        self.at(address, bytes)?
-            .copy_from_slice(&value.to_le_bytes()[..bytes]);
-        Ok(())
-    }
-}
 
 /// The part of the kernel that a program sees.
 pub(super) struct Kernel {
@@ -63,7 +31,7 @@ impl Kernel {
     /// Creates a kernel whose program names maps by their position in `maps`.
     pub(super) fn new(maps: Vec<MapInfo>) -> Self {
         Self {
-            memory: Memory(vec![0; ZERO_BYTES]),
+            memory: Memory::new(),
             now: clock::boot_time(),
             maps,
             values: BTreeMap::new(),
@@ -74,6 +42,7 @@ impl Kernel {
     pub(super) fn help(&mut self, helper: i32, first: u64, second: u64) -> Result<u64> {
         const MAP_LOOKUP: i32 = 1;
         const MONOTONIC_TIME: i32 = 5;
+        const UDP_SOCKET: i32 = 85;
         const JIFFIES: i32 = 118;
         const BOOT_TIME: i32 = 125;
         const RING_OUTPUT: i32 = 130;
@@ -87,8 +56,16 @@ impl Kernel {
             MONOTONIC_TIME | BOOT_TIME => self.now.as_nanos() as u64,
             JIFFIES => (self.now.as_nanos() / TICK.as_nanos()) as u64,
             FRAME_LENGTH => self.memory.load(first + 4, 4)? - self.memory.load(first, 4)?,
-            // The event is discarded, and the record of the packet has no flags.
-            RING_OUTPUT | CAST_TO_RECORD => 0,
+            // The record is only counted.
+            RING_OUTPUT => {
+                match self.map(first)?.name() == EVENTS.as_bytes() {
+                    true => self.memory.writes.samples += 1,
+                    false => self.memory.writes.candidates += 1,
+                }
+                0
+            }
+            // The host has no sockets, and the record of the packet has no flags.
+            UDP_SOCKET | CAST_TO_RECORD => 0,
             _ => bail!("the interpreter lacks the helper function {helper}"),
         })
     }
@@ -101,11 +78,17 @@ impl Kernel {
         }
         let map = self.map(number)?;
         let has_sampling = SAMPLING_MAPS.map(str::as_bytes).contains(&map.name());
-        let address = read_value(map, key)?.map_or(0, |value| self.memory.add(&value));
-        if has_sampling {
-            self.memory
-                .store(address, size_of::<u32>(), SAMPLING.into())?;
-        }
+        let sharing = match map.name() {
+            _ if map.map_type()? == MapType::PerCpuArray => Sharing::None,
+            name if name == KNOWN.as_bytes() || name == b"REPORT_BUDGET" => Sharing::CandidateFirst,
+            _ => Sharing::Buckets,
+        };
+        let address = read_value(map, key)?.map_or(0, |mut value| {
+            if has_sampling {
+                value[..size_of::<u32>()].copy_from_slice(&SAMPLING.to_le_bytes());
+            }
+            self.memory.add_shared(&value, sharing)
+        });
         self.values.insert(entry, address);
         Ok(address)
     }

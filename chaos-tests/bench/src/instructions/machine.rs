@@ -95,9 +95,9 @@ impl Machine {
             (ATOMIC, _) => {
                 ensure!(imm == COMPARE_EXCHANGE, "unknown atomic operation {imm:#x}");
                 let found = memory.load(at(target), bytes)?;
-                if found == registers[0] {
-                    memory.store(at(target), bytes, source)?;
-                }
+                // An exchange that fails takes the cache line for writing too.
+                let next = if found == registers[0] { source } else { found };
+                memory.store(at(target), bytes, next)?;
                 registers[0] = found;
             }
             (_, class::WIDE_CONSTANT) => {

@@ -65,7 +65,7 @@ fn addresses(count: u32) -> impl Iterator<Item = Ipv4Addr> {
 }
 
 /// Mounts a file system for the pins of a site. The benchmark's footprint removes it.
-fn bpffs(site: &Site) -> Result<PathBuf> {
+pub(super) fn bpffs(site: &Site) -> Result<PathBuf> {
     let bpffs = Path::new(DIRECTORY).join(format!("{}.bpf", site.interface));
     resources::mount_bpffs(&bpffs)?;
     Ok(bpffs)

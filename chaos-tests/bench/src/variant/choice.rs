@@ -7,6 +7,7 @@ use anyhow::Result;
 use super::{
     allowance::Allowance,
     banning::Banning,
+    edge::{Edge, Tool},
     installed::Installed,
     netfilter::{self, Drops},
     program,
@@ -47,6 +48,8 @@ pub(crate) enum Variant {
     HashlimitWithin,
     /// A tool with banned addresses.
     Banning(Banning),
+    /// The edge policy.
+    Edge(Edge),
     /// Weir with a path to its daemon; two builds are two variants.
     Weir(Weir, PathBuf),
 }
@@ -67,11 +70,12 @@ impl Variant {
             Self::IptablesDrop => "iptables-drop".to_owned(),
             Self::Hashlimit | Self::HashlimitWithin => "hashlimit".to_owned(),
             Self::Banning(banning) => banning.name(),
+            Self::Edge(edge) => edge.name().to_owned(),
             Self::Weir(weir, _) => weir.name.to_owned(),
         }
     }
 
-    /// Returns the variant at the same hook that only drops.
+    /// Returns the variant at the same hook that only drops, or only passes.
     pub(crate) const fn floor(&self) -> Self {
         match self {
             Self::TcDrop => Self::TcDrop,
@@ -79,6 +83,12 @@ impl Variant {
                 Self::NftDrop
             }
             Self::IptablesDrop | Self::Hashlimit | Self::HashlimitWithin => Self::IptablesDrop,
+            Self::Edge(edge) => match edge.tool {
+                Tool::Nft => Self::NftDrop,
+                Tool::WeirAtTc => Self::TcDrop,
+                Tool::Weir | Tool::WeirForCpus(_) if edge.passes => Self::BarePass,
+                Tool::Weir | Tool::WeirForCpus(_) => Self::BareDrop,
+            },
             _ => Self::BareDrop,
         }
     }
@@ -88,9 +98,15 @@ impl Variant {
         match self {
             Self::XdpLru | Self::XdpLruWithin | Self::XdpHash => true,
             Self::Nft | Self::NftWithin | Self::Hashlimit | Self::HashlimitWithin => true,
+            Self::Edge(_) => true,
             Self::Weir(weir, _) => weir.keyed.is_some(),
             _ => false,
         }
+    }
+
+    /// Returns true if it is Weir's edge policy at tc.
+    pub(crate) fn is_edge_at_tc(&self) -> bool {
+        matches!(self, Self::Edge(edge) if edge.tool == Tool::WeirAtTc)
     }
 
     /// Sets the variant up.
@@ -129,6 +145,7 @@ impl Variant {
             )?),
             Self::HashlimitWithin => Box::new(netfilter::Iptables::hashlimit(site, Drops::Within)?),
             Self::Banning(banning) => banning.install(site)?,
+            Self::Edge(edge) => edge.install(site)?,
             Self::Weir(weir, weir_node) => Box::new(weir.start(site, allowance, weir_node)?),
         };
         Ok(installed)

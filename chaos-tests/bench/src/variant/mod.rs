@@ -3,6 +3,7 @@
 mod allowance;
 mod banning;
 mod choice;
+mod edge;
 mod installed;
 mod kernel;
 mod netfilter;
@@ -13,6 +14,7 @@ pub(crate) use self::{
     allowance::Allowance,
     banning::Banning,
     choice::{Variant, count_behind},
+    edge::{Edge, Tool},
     installed::Installed,
     weir::{Bucket, Daemon, Weir},
 };
