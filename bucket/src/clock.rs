@@ -32,6 +32,16 @@ pub const fn advance(nanos: u64, multiplier: u64) -> u64 {
         .wrapping_add(nanos_low.wrapping_mul(rate_low) >> SHIFT)
 }
 
+/// Returns a number of nanoseconds in which a clock gains fewer than `units`, which are at least 1.
+#[inline(always)]
+pub(crate) const fn time_without(units: u64, multiplier: u64) -> u64 {
+    /// A larger number could make the sum of the result and a time overflow.
+    const MAX_UNITS: u64 = (1 << 30) - 1;
+    let fewer = units.wrapping_sub(1);
+    let fewer = if fewer < MAX_UNITS { fewer } else { MAX_UNITS };
+    (fewer << SHIFT) / (multiplier | 1)
+}
+
 /// The state of a limit's entitlement clock at one time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Entitlement {

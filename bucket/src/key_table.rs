@@ -13,7 +13,7 @@
 //! One compare-and-swap claims a slot and charges it. CPUs that race for a new key choose the same
 //! slot, so the loser finds the key at its next attempt.
 
-use crate::memory::Memory;
+use crate::memory::{Memory, find_word};
 
 /// A cache line with the buckets of several keys.
 ///
@@ -195,17 +195,22 @@ pub fn check_key<T: KeyTable>(
     ))
 }
 
-/// Does the same as [`check_key`] for a key that has a slot in its first line, as most do. Returns `None` for
-/// any other key.
+/// Does the same as [`check_key`] for a key that has a slot in its first line, as most do, and for most new keys
+/// unless `commit` is set. Returns `None` for any other key.
 #[inline(always)]
-pub fn check_key_in_first_line<T: KeyTable>(
+pub fn check_usual_key<T: KeyTable>(
     table: &T,
     charge: &KeyCharge,
     now: u64,
     age_ns: u64,
     commit: bool,
 ) -> Option<KeyAnswer> {
-    let target = search::<T>(table.line(charge.slots.first)?, charge.slots, now)?;
+    let first = table.line(charge.slots.first)?;
+    let target = match search::<T>(first, charge.slots, now) {
+        Some(found) => found,
+        None if commit => return None,
+        None => idle_home::<T>(first, table.line(charge.slots.second)?, charge.slots, now)?,
+    };
     Some(check_slot::<T::Memory>(
         &target, charge, now, age_ns, commit,
     ))
@@ -293,12 +298,8 @@ fn find<T: KeyTable>(table: &T, key_slots: KeySlots, now: u64, commit: bool) -> 
     // Brings the second line into the cache during the search in the first one.
     let second = table.line(key_slots.second)?;
     slot::<T>(second, 0);
-    // A new key with an idle home slot has no debt and shares nothing, whichever slot it will get.
-    if !commit {
-        let home = slot::<T>(first, key_slots.home);
-        if debt(home.word, now) == 0 && !contains::<T>(second, key_slots.tag) {
-            return Some(home);
-        }
+    if !commit && let Some(home) = idle_home::<T>(first, second, key_slots, now) {
+        return Some(home);
     }
     let in_first = scan::<T::Memory>(first, key_slots.tag, now);
     if in_first.own != 0 {
@@ -363,28 +364,42 @@ const fn choose(first: u32, second: u32) -> Choice {
 /// each slot the processor predicts the result, and continues while the line is on its way from memory.
 #[inline(always)]
 fn search<T: KeyTable>(line: *mut KeyLine, key_slots: KeySlots, now: u64) -> Option<Target> {
-    for index in 0..KeyLine::SLOTS as u32 {
-        let found = slot::<T>(line, index);
-        if tag_of(found.word) == key_slots.tag {
-            return Some(found.owned(now));
-        }
-    }
-    None
+    // SAFETY: a line that the table has.
+    let (index, word) = unsafe {
+        find_word::<T::Memory, { KeyLine::SLOTS }>(
+            line.cast(),
+            KeyLine::TIME_BITS,
+            key_slots.tag,
+            |word| tag_of(word) == key_slots.tag,
+        )?
+    };
+    let found = Target {
+        slot: line.cast::<u64>().wrapping_add(index),
+        word,
+        owner: 0,
+        debt: 0,
+        is_shared: false,
+        is_taken: false,
+    };
+    Some(found.owned(now))
+}
+
+/// Returns the home slot of a key that is not in its first line, if that slot is idle and the key is new. Such a key has
+/// no debt and shares nothing, whichever slot it will get.
+#[inline(always)]
+fn idle_home<T: KeyTable>(
+    first: *mut KeyLine,
+    second: *mut KeyLine,
+    key_slots: KeySlots,
+    now: u64,
+) -> Option<Target> {
+    let home = slot::<T>(first, key_slots.home);
+    (debt(home.word, now) == 0 && search::<T>(second, key_slots, now).is_none()).then_some(home)
 }
 
 #[inline(always)]
 const fn tag_of(word: u64) -> u32 {
     (word >> KeyLine::TIME_BITS & TAG_MASK) as u32
-}
-
-/// Returns true if a slot of the line has this tag.
-#[inline(always)]
-fn contains<T: KeyTable>(line: *mut KeyLine, tag: u32) -> bool {
-    let mut all_differ = SHARED;
-    for index in 0..KeyLine::SLOTS as u32 {
-        all_differ &= differs(slot::<T>(line, index).word, tag);
-    }
-    all_differ == 0
 }
 
 /// Returns the highest bit if a slot has another tag, otherwise 0.

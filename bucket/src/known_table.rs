@@ -9,7 +9,11 @@
 
 use core::{marker::PhantomData, ptr::NonNull};
 
-use crate::{clock::Entitlement, key_table::mix, memory::Memory};
+use crate::{
+    clock::Entitlement,
+    key_table::mix,
+    memory::{Memory, find_word},
+};
 
 /// A cache line with one candidate and several sources.
 ///
@@ -350,14 +354,14 @@ impl<M: Memory> KnownLineRef<'_, M> {
     #[inline(always)]
     #[must_use]
     pub fn find(self, tag: u32) -> Option<(usize, KnownEntry)> {
-        for index in 0..KnownLine::SOURCES {
-            // SAFETY: `new` promises valid memory.
-            let entry = KnownEntry(unsafe { M::load(self.source(index)) });
-            if entry.tag() == tag {
-                return Some((index, entry));
-            }
-        }
-        None
+        const HIGHEST_BYTE: u32 = u64::BITS - u8::BITS;
+        let byte = tag >> (HIGHEST_BYTE - TAG_SHIFT);
+        let has_tag = |word| KnownEntry(word).tag() == tag;
+        // SAFETY: `new` promises valid memory.
+        let found = unsafe {
+            find_word::<M, { KnownLine::SOURCES }>(self.source(0), HIGHEST_BYTE, byte, has_tag)
+        };
+        found.map(|(index, word)| (index, KnownEntry(word)))
     }
 
     /// Returns a source by its index; `None` if the word is free.

@@ -22,8 +22,8 @@ pub use clock::{Entitlement, advance, entitlement_at, multiplier};
 pub use grant::{Grant, LimitSlot};
 pub use install::{InstallRequest, InstallStatus, Operation, install};
 pub use key_table::{
-    KeyAnswer, KeyCharge, KeyLine, KeySlots, KeyTable, KeyVerdict, check_key,
-    check_key_in_first_line, cost_ns, key_seed, mix, sweep,
+    KeyAnswer, KeyCharge, KeyLine, KeySlots, KeyTable, KeyVerdict, check_key, check_usual_key,
+    cost_ns, key_seed, mix, sweep,
 };
 #[cfg(not(target_arch = "bpf"))]
 pub use known_table::KnownTable;
@@ -34,5 +34,5 @@ pub use known_table::{
 pub use level::{charge, level_at, shortfall};
 #[cfg(not(target_arch = "bpf"))]
 pub use memory::SharedMemory;
-pub use memory::{LimitRef, Memory};
+pub use memory::{LimitRef, Memory, Refusal};
 pub use reserve::reserve;

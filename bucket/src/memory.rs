@@ -3,12 +3,12 @@
 use core::{marker::PhantomData, ptr::NonNull};
 
 use crate::{
-    clock::{Entitlement, advance},
+    clock::{Entitlement, advance, time_without},
     grant::{Grant, LimitSlot},
     reserve::without_reserve,
 };
 
-/// The three operations on a word that other CPUs may change.
+/// The operations on a word that other CPUs may change.
 ///
 /// Loads happen in program order, relative to each other and to compare-exchanges. A
 /// compare-exchange happens after every earlier store.
@@ -19,6 +19,17 @@ pub trait Memory {
     ///
     /// `word` is valid and aligned.
     unsafe fn load(word: *const u64) -> u64;
+
+    /// Reads a byte of a word, in any order with other accesses. The lowest byte has the number 0.
+    ///
+    /// # Safety
+    ///
+    /// `word` is valid and aligned.
+    #[inline(always)]
+    unsafe fn peek_byte(word: *const u64, number: u32) -> u8 {
+        // SAFETY: the caller promises a valid word.
+        (unsafe { Self::load(word) } >> (number % 8 * u8::BITS)) as u8
+    }
 
     /// Writes a word.
     ///
@@ -33,6 +44,46 @@ pub trait Memory {
     ///
     /// `word` is valid and aligned.
     unsafe fn compare_exchange(word: *mut u64, current: u64, new: u64) -> u64;
+}
+
+/// Returns the index and the value of the first among `N` words for which `is_wanted` holds. Such a word has the lowest
+/// byte of `tag` at the bit `shift`, a multiple of 8. That byte rules out nearly all others, in two instructions each.
+///
+/// # Safety
+///
+/// The words are valid and aligned.
+#[inline(always)]
+pub(crate) unsafe fn find_word<M: Memory, const N: usize>(
+    words: *const u64,
+    shift: u32,
+    tag: u32,
+    is_wanted: impl Fn(u64) -> bool,
+) -> Option<(usize, u64)> {
+    let byte = tag & u32::from(u8::MAX);
+    // SAFETY: a reference is valid. The compiler would otherwise compute the byte again for each word.
+    let byte = unsafe { core::ptr::read_volatile(&raw const byte) };
+    for index in 0..N {
+        // SAFETY: the caller promises valid words.
+        unsafe {
+            if u32::from(M::peek_byte(words.add(index), shift / u8::BITS)) == byte {
+                let word = M::load(words.add(index));
+                if is_wanted(word) {
+                    return Some((index, word));
+                }
+            }
+        }
+    }
+    None
+}
+
+/// A time before which a bucket stays too empty for a packet. Packets only take tokens, and the grant's rate bounds
+/// what the bucket gains. So a flood is refused without a read of the level, which other CPUs write.
+#[derive(Clone, Copy, Debug, Default)]
+#[repr(C)]
+pub struct Refusal {
+    /// See [`LimitRef::version`].
+    version: u64,
+    until_ns: u64,
 }
 
 /// The state of one limit in shared memory.
@@ -101,6 +152,39 @@ impl<M: Memory> LimitRef<'_, M> {
             (lasts, entitlement)
         };
         (lasts && self.sequence() == sequence).then_some(entitlement)
+    }
+
+    /// Returns a number that grows with each change of the grant or of the reserve.
+    #[inline(always)]
+    #[must_use]
+    pub fn version(self) -> u64 {
+        self.sequence().wrapping_add(self.max_reserve())
+    }
+
+    /// Returns the refusal of a packet that lacked `shortfall` units at `now`, under the active grant. `version` was
+    /// read before that grant, so the result never holds if the grant has changed since.
+    #[inline(always)]
+    #[must_use]
+    pub fn refusal(self, version: u64, shortfall: u64, now: u64) -> Refusal {
+        let copy = self.copy_ptr(self.sequence());
+        // SAFETY: `new` promises valid memory.
+        let (multiplier, expires_ns) = unsafe {
+            (
+                M::load(&raw const (*copy).rate_multiplier),
+                M::load(&raw const (*copy).expires_ns),
+            )
+        };
+        let until_ns = now
+            .wrapping_add(time_without(shortfall, multiplier))
+            .min(expires_ns);
+        Refusal { version, until_ns }
+    }
+
+    /// Returns true if the bucket certainly refuses a packet that costs at least as much as the refused one.
+    #[inline(always)]
+    #[must_use]
+    pub fn still_refuses(self, refusal: &Refusal, now: u64) -> bool {
+        now < refusal.until_ns && self.version() == refusal.version
     }
 
     /// Returns the part of an entitlement that is left for the bucket: all but the

@@ -19,6 +19,7 @@ mod bans;
 mod connections;
 mod counters;
 mod events;
+mod index;
 mod install;
 mod keys;
 mod management;
@@ -31,6 +32,7 @@ pub use bans::{Ban, BanMap, BannedBits, BannedClient};
 pub use connections::{Connection, ConnectionKey};
 pub use counters::{CounterKey, LimitCounters, Reason, Tally, TokenTally, Totals};
 pub use events::{Candidate, Event};
+pub use index::{Index, Marks, TUNNEL_PORTS};
 pub use install::{InstallHeader, SweepRequest};
 pub use keys::HotKey;
 pub use management::ManagementSource;
@@ -47,7 +49,7 @@ pub use weir_bucket::{
 pub const LAYOUT_VERSION: u32 = if cfg!(feature = "other-layout") {
     1_000_000
 } else {
-    8
+    9
 };
 
 /// The version of the requests to kernel programs. A daemon asks the program of another layout for

@@ -33,8 +33,6 @@ pub const KNOWN: &str = "KNOWN";
 pub const CANDIDATES: &str = "CANDIDATES";
 /// A ring of [`crate::Event`]s.
 pub const EVENTS: &str = "EVENTS";
-/// `[Switches; 1]`.
-pub const SWITCHES: &str = "SWITCHES";
 /// `[Totals; 1]`, per CPU.
 pub const TOTALS: &str = "TOTALS";
 /// Slot → [`crate::LimitCounters`]: counters of earlier layouts. User space adds them to
@@ -46,6 +44,8 @@ pub const INHERITED_TOTALS: &str = "INHERITED_TOTALS";
 pub const SIDE: &str = "SIDE";
 /// `[PolicyRecord; 2]`, by side.
 pub const POLICIES: &str = "POLICIES";
+/// `[Index; 1]`.
+pub const INDEX: &str = "INDEX";
 /// `[Rule; 2 · slots]`, by [`sided`] slot.
 pub const RULES: &str = "RULES";
 /// `[Service; 2 · SERVICES]`, by [`sided`] number.
@@ -120,12 +120,12 @@ pub const PINNED: [&str; 33] = [
     KNOWN,
     CANDIDATES,
     EVENTS,
-    SWITCHES,
     TOTALS,
     INHERITED_COUNTERS,
     INHERITED_TOTALS,
     SIDE,
     POLICIES,
+    INDEX,
     RULES,
     SERVICES,
     SPLITS,

@@ -2,7 +2,7 @@
 
 use crate::Plain;
 
-/// The value of [`crate::maps::SWITCHES`]. It is one word, so that a packet needs one lookup for all of it.
+/// The value of [`crate::Index::switches`]. It is one word, which changes at once.
 #[repr(C, align(8))]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Switches {

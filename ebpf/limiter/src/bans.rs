@@ -1,6 +1,6 @@
 //! Bans: sources whose packets are dropped until a time, before any limit is charged.
 
-use weir_abi::{BanMap, BannedClient, Reason, Switches};
+use weir_abi::{BanMap, BannedClient, Marks, Reason, Switches};
 
 use crate::{
     clock::{ClockReading, MAX_AGE_NS},
@@ -67,14 +67,16 @@ enum Cause {
 fn cause<E: Environment>(environment: &E, maps: u32, state: &mut PacketState) -> Option<Cause> {
     let source = &state.packet.source;
     let clock = &mut state.clock;
+    let marks = source.marks(environment.index()?);
     if maps & prefixes_of(source) as u32 != 0
+        && marks.has(Marks::BANNED_PREFIX)
         && let Some(ban) = environment.banned_prefix(source)
         && is_before(environment, clock, ban.end_ns)
     {
         let is_excess = clock.now < ban.offence_end_ns && clock.now >= ban.own_end_ns;
         return Some(if is_excess { Cause::Excess } else { Cause::Ban });
     }
-    if maps & BanMap::Clients as u32 == 0 {
+    if maps & BanMap::Clients as u32 == 0 || !marks.has(Marks::BANNED_CLIENT) {
         return None;
     }
     let client = client_of(source);
@@ -93,10 +95,15 @@ fn cause<E: Environment>(environment: &E, maps: u32, state: &mut PacketState) ->
     }
 }
 
-/// Returns false if [`judge_by_bans`] certainly finds no ban. It searches neither of the large maps.
+/// Returns false if [`judge_by_bans`] certainly finds no ban for a source with these marks.
 #[inline(always)]
-pub(crate) fn may_be_banned<E: Environment>(environment: &E, maps: u32, source: &Address) -> bool {
-    maps & prefixes_of(source) as u32 != 0 || environment.may_be_banned(&client_of(source))
+pub(crate) fn may_be_banned<E: Environment>(
+    environment: &E,
+    marks: Marks,
+    source: &Address,
+) -> bool {
+    (marks.has(Marks::BANNED_CLIENT) && environment.may_be_banned(&client_of(source)))
+        || (marks.has(Marks::BANNED_PREFIX) && environment.banned_prefix(source).is_some())
 }
 
 #[inline(always)]

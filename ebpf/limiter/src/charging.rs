@@ -196,7 +196,7 @@ fn check_key<E: Environment>(environment: &E, now: u64, commit: bool, one: &mut 
 fn check_lease<E: Environment>(environment: &E, now: u64, commit: bool, one: &mut Match) {
     one.pressure = false;
     let cost = one.lease_cost;
-    let Some(limit) = environment.limit(one.lease_slot) else {
+    let Some(limit) = environment.limit(&one.lease_slot) else {
         one.verdict = Verdict::Missing;
         return;
     };

@@ -56,14 +56,14 @@ pub(crate) fn size_of_frame(packet: &Packet) -> Tally {
 
 /// Counts a packet for one limit, and for its key if that is hot.
 #[inline(always)]
-pub(crate) fn count_match<E: Environment>(environment: &E, one: &Match, size: Tally, passes: bool) {
+fn count_match<E: Environment>(environment: &E, one: &Match, size: Tally, passes: bool) {
     environment.count_limit(
-        one.slot,
+        &one.slot,
         #[inline(always)]
         |counters| count_one(counters, one, size, passes),
     );
     if one.is_hot {
-        environment.count_limit(one.lease_slot, |counters| {
+        environment.count_limit(&one.lease_slot, |counters| {
             if one.by_lease {
                 count_one(counters, one, size, passes);
             } else {
@@ -89,8 +89,9 @@ pub(crate) fn count_frame<E: Environment>(environment: &E, reason: usize, packet
     });
 }
 
+/// Adds a packet to the counters of one limit.
 #[inline(always)]
-fn count_one(counters: &mut LimitCounters, one: &Match, size: Tally, passes: bool) {
+pub(crate) fn count_one(counters: &mut LimitCounters, one: &Match, size: Tally, passes: bool) {
     if one.pressure {
         counters.table_pressure += 1;
     }

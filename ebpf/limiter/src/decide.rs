@@ -20,11 +20,12 @@ use crate::{
     management::{Management, management},
     matching::{applies, tokens, units},
     packet::{Address, Packet, Transport},
-    packet_state::{Match, PacketState, Standing},
+    packet_state::{Match, PacketState, Standing, side},
     parse::Parsed,
     recent_clock::decide_by_last_reading,
     service_cache::Services,
     source_key::{hash, masked},
+    source_sets::unlisted_sets,
     tunnel::is_tunnel,
 };
 
@@ -83,7 +84,9 @@ fn judge<E: Environment>(environment: &E, state: &mut PacketState) -> Reason {
     {
         return Reason::Management;
     }
-    let switches = environment.switches();
+    let Some(switches) = environment.index().map(|index| index.switches) else {
+        return Reason::Internal;
+    };
     state.sampler.configure(switches.sampling);
     if switches.ban_maps != 0
         && state.is_management == 0
@@ -91,7 +94,9 @@ fn judge<E: Environment>(environment: &E, state: &mut PacketState) -> Reason {
     {
         return reason;
     }
-    select_service(environment, generation, state);
+    if !environment.select_service(generation, state) {
+        return Reason::Internal;
+    }
     let found = find(environment, state);
     if state.is_banned.get() {
         cold_path();
@@ -106,27 +111,55 @@ fn judge<E: Environment>(environment: &E, state: &mut PacketState) -> Reason {
     reason
 }
 
-/// Sets the limits that may apply: those of the packet's flow if it has a plan, or else of its destination.
+/// Sets the limits that may apply: those of the packet's flow if it has a plan, or else of its destination. Also sets
+/// the lists that contain its source, if one of these limits needs them.
 #[inline(always)]
-fn select_service<E: Environment>(environment: &E, generation: u64, state: &mut PacketState) {
-    let mut wants_plan = false;
-    if state.packet.transport == Transport::Ports && !state.packet.is_fragment {
-        let flow = state.flow_of(&state.packet);
-        if let Some(plan) = state.flows.find(generation, &flow) {
-            state.service = plan.service;
-            state.service_number = plan.service_number;
-            return;
-        }
-        wants_plan = state.flows.count_miss(generation, &flow);
-    }
+pub fn select_service<E: Environment>(
+    environment: &E,
+    generation: u64,
+    state: &mut PacketState,
+) -> Option<()> {
+    let index = environment.index()?;
     let services = ServicesOf(environment, state.side);
-    let cached = (state.service_cache).find(generation, &state.packet.destination, &services);
-    state.service = cached.service;
-    state.service_number = cached.number;
+    state.service_cache.adopt(generation, &services);
+    let source = &state.packet.source;
+    let mut wants_plan = false;
+    let mut has_plan = false;
+    if state.packet.transport == Transport::Ports && !state.packet.is_fragment {
+        let flow = state.flow_of(&state.packet, generation, index);
+        let mut sets = unlisted_sets(index, state.side, source);
+        let mut position = flow.position();
+        if let Some(first) = state.flows.find(position, generation, &flow) {
+            sets = first.sets;
+            if first.named_sets != 0 {
+                sets = (state.last_search).sets_of(environment, generation, index, source)
+                    & first.named_sets;
+                position = first.position_for(position, sets);
+            }
+        }
+        match state.flows.find(position, generation, &flow) {
+            Some(plan) if plan.sets == sets => {
+                has_plan = true;
+                state.service = plan.service;
+                state.service_number = plan.service_number;
+            }
+            _ => wants_plan = state.flows.claim(position, generation, flow, sets),
+        }
+    }
+    if !has_plan {
+        let cached = (state.service_cache).find(generation, &state.packet.destination, &services);
+        state.service = cached.service;
+        state.service_number = cached.number;
+    }
+    state.sets = 0;
+    if state.service.needs & Service::SOURCE_SETS != 0 {
+        state.sets = (state.last_search).sets_of(environment, generation, index, source);
+    }
     if wants_plan {
         cold_path();
         environment.make_plan(generation, state);
     }
+    Some(())
 }
 
 /// Decides about a packet by the limits that apply, and counts it for them.
@@ -161,12 +194,6 @@ fn join_fragment<E: Environment>(environment: &E, state: &mut PacketState) {
     if datagram.add(&mut state.packet) {
         environment.remember(&key, &datagram);
     }
-}
-
-/// Returns the side of a policy with this generation.
-#[inline(always)]
-const fn side(generation: u64) -> u32 {
-    (generation & 1) as u32
 }
 
 /// The services on one side.
@@ -215,11 +242,7 @@ fn unlimited(state: &PacketState) -> Reason {
 #[inline(always)]
 fn find<E: Environment>(environment: &E, state: &mut PacketState) -> Result<(), Reason> {
     state.clear();
-    state.sets = 0;
     let needs = state.service.needs;
-    if needs & Service::SOURCE_SETS != 0 {
-        state.sets = environment.source_sets(state.side, &state.packet.source);
-    }
     let mut checked_entries = 0;
     if needs & Service::EXTENDED == 0 {
         if state.service.count != 0 && !environment.find_first_limits(state) {

@@ -1,8 +1,8 @@
 //! Access to the host, which the kernel program and tests implement.
 
 use weir_abi::{
-    Ban, BannedClient, Candidate, Connection, ConnectionKey, Event, GroupCounters, HotKey,
-    LimitCounters, ManagementSource, PolicyRecord, Rule, Service, Split, Switches, Totals,
+    Ban, BannedClient, Candidate, Connection, ConnectionKey, Event, GroupCounters, HotKey, Index,
+    LimitCounters, ManagementSource, PolicyRecord, Rule, Service, Split, Totals,
     maps::{UNITS_PER_LINE, sided},
 };
 use weir_bucket::{KeyTable, KnownLineRef, LimitRef};
@@ -38,7 +38,8 @@ pub enum Origin {
 
 /// Access to clocks and maps for the decision.
 ///
-/// Lookups return `None` for a missing entry. Counters are those of the current CPU.
+/// Lookups return `None` for a missing entry. Some take an index by reference, as the kernel does, which saves a copy.
+/// Counters are those of the current CPU.
 ///
 /// Some steps of the decision are called through this trait, so that the kernel program can make each a function that
 /// the verifier checks only once.
@@ -53,6 +54,9 @@ pub trait Environment: Clock {
     /// Returns the settings for all of a policy.
     fn policy(&self, side: u32) -> Option<&PolicyRecord>;
 
+    /// Returns the switches, and the tables for ports and sources.
+    fn index(&self) -> Option<&Index>;
+
     /// Returns the allow-list's entries that contain a port, by index into
     /// [`weir_abi::maps::MANAGEMENT_PORTS`].
     fn management_port(&self, index: u32) -> u32;
@@ -61,9 +65,6 @@ pub trait Environment: Clock {
 
     /// Returns the allow-list's entries that contain a source.
     fn management_source(&self, source: &Address) -> ManagementSource;
-
-    /// Returns the settings that change without a new policy.
-    fn switches(&self) -> Switches;
 
     /// Returns false if [`Self::banned_client`] certainly has no ban for this client.
     fn may_be_banned(&self, client: &BannedClient) -> bool;
@@ -103,7 +104,7 @@ pub trait Environment: Clock {
     fn rule(&self, side: u32, slot: u32) -> Option<&Rule> {
         self.rule_at(&sided(slot, side))
     }
-    /// Returns the same by its [`sided`] slot. The kernel takes the address of an index.
+    /// Returns the same by its [`sided`] slot.
     fn rule_at(&self, index: &u32) -> Option<&Rule>;
 
     /// Returns the assignment of sources in an experiment.
@@ -116,7 +117,7 @@ pub trait Environment: Clock {
     fn syn(&self, index: u32) -> Option<*mut u64>;
 
     /// Returns a limit's grant and bucket.
-    fn limit(&self, slot: u32) -> Option<LimitRef<'_, <Self::Keys as KeyTable>::Memory>>;
+    fn limit(&self, slot: &u32) -> Option<LimitRef<'_, <Self::Keys as KeyTable>::Memory>>;
 
     /// Returns the buckets of keyed limits.
     fn keys(&self) -> &Self::Keys;
@@ -159,6 +160,11 @@ pub trait Environment: Clock {
     }
     /// Calls [`charge_ahead`](crate::charge_ahead). `tokens` must be those of [`Self::with_state`].
     fn charge_ahead(&self, rule: u32, now: u64, tokens: &mut PrepaidTokens);
+    /// Calls [`find_marked_plan`](crate::find_marked_plan). `state` must be that of [`Self::with_state`].
+    fn find_marked_plan(&self, generation: u64, position: u32, state: &mut PacketState) -> u32;
+    /// Calls [`select_service`](crate::select_service), and returns false if that fails. `state` must be that of
+    /// [`Self::with_state`].
+    fn select_service(&self, generation: u64, state: &mut PacketState) -> bool;
     /// Calls [`make_plan`](crate::make_plan). `state` must be that of [`Self::with_state`].
     fn make_plan(&self, generation: u64, state: &mut PacketState);
     /// Calls [`find_first_limits`](crate::find_first_limits). `state` must be that of [`Self::with_state`].
@@ -180,7 +186,7 @@ pub trait Environment: Clock {
     }
 
     /// Updates the counters of one limit.
-    fn count_limit(&self, slot: u32, count: impl FnOnce(&mut LimitCounters));
+    fn count_limit(&self, slot: &u32, count: impl FnOnce(&mut LimitCounters));
 
     /// Updates the counters of a group, by index into [`weir_abi::maps::GROUP_COUNTERS`].
     fn count_group(&self, index: u32, count: impl FnOnce(&mut GroupCounters));

@@ -1,11 +1,16 @@
 //! Cache of the limits that apply to a flow.
 //!
-//! A flow is all whole TCP or UDP packets with the same destination, protocol, destination port and flags. It has no
-//! source, so a flood from many sources is one flow. Each CPU keeps a [`Plan`] for its busiest flows, as in the
-//! flow caches of Open vSwitch (Pfaff et al., 2015). A plan contains the generation of its policy and is ignored in
-//! any other, so nothing has to be invalidated.
+//! A flow is all whole TCP or UDP packets with the same destination, protocol and flags, whose destination ports the
+//! policy does not tell apart. It has no source, so a flood from random sources or to random ports is one flow. Each CPU
+//! keeps a [`Plan`] for its busiest flows, as in the flow caches of Open vSwitch (Pfaff et al., 2015). If limits of a flow
+//! name source lists, it has a plan for each combination of these lists that its sources are in.
+//!
+//! A plan contains the generation of its policy and is ignored in any other, so nothing has to be invalidated.
+
+use core::hint::cold_path;
 
 use weir_abi::Service;
+use weir_bucket::Refusal;
 
 use crate::{
     packet::{Family, Packet},
@@ -15,8 +20,8 @@ use crate::{
 /// Number of plans, a power of two. Flows with the same hash share an entry.
 const ENTRIES: usize = 128;
 
-/// One in this many misses replaces a plan. So a flood to random ports spends little time on plans that
-/// nothing uses, and rarely evicts that of a busy flow.
+/// One in this many misses replaces a plan. So a flood to random destinations spends little time on
+/// plans that nothing uses, and rarely evicts that of a busy flow.
 const MISSES_PER_PLAN: u32 = 64;
 
 /// The plans of one CPU.
@@ -34,7 +39,7 @@ pub(crate) struct FlowCache {
 #[derive(Clone, Copy, Debug, Default)]
 #[repr(C)]
 pub(crate) struct Flow {
-    /// The family, the protocol, the destination port and the flags.
+    /// The family, the protocol, the flags, and the port that represents the destination port.
     fields: u32,
     destination: [u32; 4],
     is_v6: bool,
@@ -44,8 +49,12 @@ pub(crate) struct Flow {
 #[derive(Clone, Copy, Debug, Default)]
 #[repr(C)]
 pub(crate) struct Plan {
-    generation: u64,
-    flow: Flow,
+    pub(crate) generation: u64,
+    pub(crate) flow: Flow,
+    /// The source lists that limits of the flow name, one bit each.
+    pub(crate) named_sets: u64,
+    /// Those among them that contain the sources of this plan.
+    pub(crate) sets: u64,
     pub(crate) shape: Shape,
     /// Packets from a lower port take the general path, since their source port may matter.
     pub(crate) first_source_port: u32,
@@ -63,7 +72,7 @@ pub(crate) struct Plan {
     pub(crate) service_number: u32,
 }
 
-/// The limits that apply to all packets of a flow.
+/// The limits that apply to all packets of a plan.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(u32)]
 pub(crate) enum Shape {
@@ -87,16 +96,19 @@ pub(crate) struct PlannedLimit {
     /// The tokens of a packet. If the limit counts bits, each packet sets them and the cost.
     pub(crate) tokens: u32,
     pub(crate) cost: u64,
+    /// The last refusal of an aggregate limit.
+    pub(crate) refusal: Refusal,
 }
 
 impl Flow {
-    /// Returns the flow of a packet. `mask` has the bits of each word of the destination that select its service.
+    /// Returns the flow of a packet. `mask` has the bits of each word of the destination that select its service,
+    /// and `port` [represents](weir_abi::Index::ports) its destination port.
     #[inline(always)]
-    pub(crate) fn of(packet: &Packet, mask: u32) -> Self {
+    pub(crate) fn of(packet: &Packet, mask: u32, port: u16) -> Self {
         let is_v6 = packet.destination.family == Family::V6;
         Self {
             // The numbers of TCP and UDP leave the highest bit of their byte free.
-            fields: u32::from(packet.destination_port.to_be())
+            fields: u32::from(port)
                 | u32::from(packet.tcp_flags) << 16
                 | u32::from(packet.protocol) << 24
                 | u32::from(is_v6) << 31,
@@ -105,11 +117,17 @@ impl Flow {
         }
     }
 
+    /// Returns the port that represents those of its packets.
     #[inline(always)]
-    const fn position(&self) -> usize {
+    pub(crate) const fn port(&self) -> u16 {
+        self.fields as u16
+    }
+
+    /// Returns the position of its first plan, which is for sources without the mark of a list.
+    #[inline(always)]
+    pub(crate) const fn position(&self) -> u32 {
         let [a, b, c, d] = self.destination;
-        ((self.fields ^ a ^ b ^ c ^ d).wrapping_mul(GOLDEN) >> (u32::BITS - ENTRIES.ilog2()))
-            as usize
+        position_of(self.fields ^ a ^ b ^ c ^ d)
     }
 
     #[inline(always)]
@@ -118,6 +136,19 @@ impl Flow {
         self.fields == other.fields
             && *a == *e
             && (!self.is_v6 || (*b == *f && *c == *g && *d == *h))
+    }
+}
+
+impl Plan {
+    /// Returns the position of the flow's plan for sources in these of its named lists. This plan is its first one, at
+    /// the position `own`.
+    #[inline(always)]
+    pub(crate) const fn position_for(&self, own: u32, sets: u64) -> u32 {
+        if sets == self.sets {
+            return own;
+        }
+        // The lowest bit keeps the other plan from replacing this one, which leads to it.
+        own ^ (position_of((sets >> u32::BITS ^ sets) as u32) | 1)
     }
 }
 
@@ -132,37 +163,60 @@ impl Default for FlowCache {
 }
 
 impl FlowCache {
-    /// Returns the plan of a flow.
+    /// Returns the plan at a position, if it is one of this flow.
     #[inline(always)]
-    pub(crate) fn find(&mut self, generation: u64, flow: &Flow) -> Option<&mut Plan> {
-        let plan = &mut self.plans[flow.position()];
+    pub(crate) fn find(
+        &mut self,
+        position: u32,
+        generation: u64,
+        flow: &Flow,
+    ) -> Option<&mut Plan> {
+        let plan = self.at(position);
         if flow.equals(&plan.flow) && plan.generation == generation {
             return Some(plan);
         }
-        core::hint::cold_path();
+        cold_path();
         None
     }
 
-    /// Counts a packet without a plan. Returns true if it has to make one.
+    /// Returns the entry at a position.
     #[inline(always)]
-    pub(crate) const fn count_miss(&mut self, generation: u64, flow: &Flow) -> bool {
-        self.misses = self.misses.wrapping_add(GOLDEN);
-        self.plans[flow.position()].generation != generation
-            || self.misses < u32::MAX / MISSES_PER_PLAN
+    pub(crate) const fn at(&mut self, position: u32) -> &mut Plan {
+        &mut self.plans[position as usize % ENTRIES]
     }
 
-    /// Gives an entry to a flow. The caller has to fill [`Self::claimed`].
+    /// Counts a packet whose plan is missing at a position. Returns true if it has to make the plan, which is
+    /// [`Self::claimed`] then. `sets` are the lists that contain the plan's sources.
     #[inline(always)]
-    pub(crate) const fn claim(&mut self, generation: u64, flow: Flow) {
-        self.claimed = flow.position() as u32;
+    pub(crate) const fn claim(
+        &mut self,
+        position: u32,
+        generation: u64,
+        flow: Flow,
+        sets: u64,
+    ) -> bool {
+        self.misses = self.misses.wrapping_add(GOLDEN);
+        self.claimed = position;
+        let is_due = self.misses < u32::MAX / MISSES_PER_PLAN;
         let plan = self.claimed();
-        plan.generation = generation;
+        if plan.generation == generation && !is_due {
+            return false;
+        }
+        // No packet finds it before it is complete.
+        plan.generation = generation.wrapping_sub(1);
         plan.flow = flow;
+        plan.sets = sets;
+        true
     }
 
     /// Returns the entry of [`Self::claim`].
     #[inline(always)]
     pub(crate) const fn claimed(&mut self) -> &mut Plan {
-        &mut self.plans[self.claimed as usize % ENTRIES]
+        self.at(self.claimed)
     }
+}
+
+#[inline(always)]
+const fn position_of(word: u32) -> u32 {
+    word.wrapping_mul(GOLDEN) >> (u32::BITS - ENTRIES.ilog2())
 }

@@ -3,7 +3,7 @@
 
 use core::hint::cold_path;
 
-use weir_bucket::{KeyAnswer, KeyVerdict, check_key_in_first_line};
+use weir_bucket::{KeyAnswer, KeyVerdict, check_usual_key};
 
 use crate::{
     environment::Environment,
@@ -41,7 +41,7 @@ impl KeyRequest {
         options: u32,
     ) -> Option<KeyAnswer> {
         let keys = environment.keys();
-        let answer = check_key_in_first_line(
+        let answer = check_usual_key(
             keys,
             &self.charge(keys),
             now,

@@ -3,12 +3,16 @@
 //! Nothing here runs unless that limit has refused a packet to keep its headroom. The functions are separate
 //! ones in the kernel, so that the verifier does not meet them in every turn of [`crate::charging`].
 
-use weir_abi::{Candidate, Cost};
-use weir_bucket::{KeyTable, KnownPlace, PACKET_BITS_OF_BIT_LIMITS, known_hash, may_report};
+use core::hint::cold_path;
+
+use weir_abi::{Candidate, Cost, Rule};
+use weir_bucket::{
+    KeyTable, KnownLineRef, KnownPlace, PACKET_BITS_OF_BIT_LIMITS, known_hash, may_report,
+};
 
 use crate::{
     environment::Environment,
-    packet::Family,
+    packet::{Address, Family},
     packet_state::{PacketState, Standing, Verdict},
 };
 
@@ -45,33 +49,72 @@ fn charge_allowance<E: Environment>(
     state: &PacketState,
 ) -> Option<bool> {
     let rule = environment.rule(state.side, slot)?;
-    let source = &state.packet.source;
+    let source = Source::find(environment, rule, &state.packet.source)?;
     let now = state.clock.now;
-    let first = u64::from(u32::from_be(source.words[0]));
-    let is_v6 = matches!(source.family, Family::V6);
-    let bits = match is_v6 {
-        true => first << u32::BITS | u64::from(u32::from_be(source.words[1])),
-        false => first,
-    };
-    let hash = known_hash(rule.key_seed, is_v6, bits);
-    let place = KnownPlace::of(hash, environment.known_line_mask());
-    let line = environment.known_line(place.line)?;
     let packet_bits = u8::from(rule.cost == Cost::Bits as u8) * PACKET_BITS_OF_BIT_LIMITS;
-    if line.charge(place.tag, tokens, packet_bits, now) {
+    if source.line.charge(source.tag, tokens, packet_bits, now) {
         return Some(true);
     }
-    if line.note_candidate(place.tag, now) {
-        let budget = environment.report_budget()?;
-        // SAFETY: the environment returns a valid word, which nothing else uses.
-        if unsafe { may_report::<<E::Keys as KeyTable>::Memory>(budget, now) } {
-            environment.report(&Candidate {
-                bits,
-                slot,
-                family: source.family as u32,
-            });
+    source.note(environment, slot, now);
+    Some(false)
+}
+
+/// A source, and its place in the table of known sources.
+pub(crate) struct Source<'e, E: Environment> {
+    line: KnownLineRef<'e, <E::Keys as KeyTable>::Memory>,
+    tag: u32,
+    /// See [`Candidate::bits`].
+    bits: u64,
+    family: Family,
+}
+
+impl<'e, E: Environment> Source<'e, E> {
+    /// Finds the place of a source for the limit with this rule.
+    #[inline(always)]
+    pub(crate) fn find(environment: &'e E, rule: &Rule, source: &Address) -> Option<Self> {
+        let first = u64::from(u32::from_be(source.words[0]));
+        let is_v6 = matches!(source.family, Family::V6);
+        let bits = match is_v6 {
+            true => first << u32::BITS | u64::from(u32::from_be(source.words[1])),
+            false => first,
+        };
+        let hash = known_hash(rule.key_seed, is_v6, bits);
+        let place = KnownPlace::of(hash, environment.known_line_mask());
+        Some(Self {
+            line: environment.known_line(place.line)?,
+            tag: place.tag,
+            bits,
+            family: source.family,
+        })
+    }
+
+    /// Returns true if the source has an allowance.
+    #[inline(always)]
+    pub(crate) fn is_known(&self) -> bool {
+        self.line.find(self.tag).is_some()
+    }
+
+    /// Counts an unprotected packet of the limit in this slot, and reports the source once it is a candidate.
+    #[inline(always)]
+    pub(crate) fn note(&self, environment: &E, slot: u32, now: u64) {
+        if self.line.note_candidate(self.tag, now) {
+            cold_path();
+            report(environment, self.bits, slot, self.family, now);
         }
     }
-    Some(false)
+}
+
+/// Reports a candidate, within the bound for all of them. A separate function in the kernel, since it is rarely needed.
+#[inline(never)]
+fn report<E: Environment>(environment: &E, bits: u64, slot: u32, family: Family, now: u64) {
+    let Some(budget) = environment.report_budget() else {
+        return;
+    };
+    // SAFETY: the environment returns a valid word, which nothing else uses.
+    if unsafe { may_report::<<E::Keys as KeyTable>::Memory>(budget, now) } {
+        let family = family as u32;
+        environment.report(&Candidate { bits, slot, family });
+    }
 }
 
 /// Counts the packet if it was protected. `passes` is true if no limit has refused it.
@@ -88,7 +131,7 @@ pub(crate) fn count_protected<E: Environment>(
         return;
     }
     let is_admitted = passes && one.verdict == Verdict::Admits;
-    environment.count_limit(one.slot, |counters| {
+    environment.count_limit(&one.slot, |counters| {
         counters.protected_tokens += u64::from(one.tokens);
         counters.protected_packets += 1;
         counters.protected_dropped += u64::from(!is_admitted);

@@ -39,14 +39,15 @@ mod recent_clock;
 mod sampler;
 mod service_cache;
 mod source_key;
+mod source_sets;
 mod tunnel;
 
 pub use clock::Clock;
 pub use connections::{find_origin, opens_record, record_after};
-pub use decide::{FindNext, decide, find_first_limits};
+pub use decide::{FindNext, decide, find_first_limits, select_service};
 pub use environment::{Environment, Origin, Socket, Turn};
 pub use essential::SPARED_KINDS;
-pub use fast_path::decide_fast;
+pub use fast_path::{NO_PLAN, decide_fast, find_marked_plan};
 pub use fragments::{Datagram, DatagramKey};
 pub use frame::Frame;
 pub use key_request::KeyRequest;

@@ -17,6 +17,7 @@ const MAX_BEHIND: usize = 64;
 
 pub(crate) const IPV4: u16 = 0x0800;
 pub(crate) const IPV6: u16 = 0x86dd;
+pub(crate) const VLAN: u16 = 0x8100;
 const PPPOE_SESSION: u16 = 0x8864;
 const PPP_IPV4: u16 = 0x0021;
 const PPP_IPV6: u16 = 0x0057;
@@ -78,7 +79,7 @@ pub(crate) fn link(frame: &impl Frame, ethertype: u16, place: &mut u16) -> Optio
 /// 802.1ad.
 #[inline(always)]
 const fn is_tag(ethertype: u16) -> bool {
-    matches!(ethertype, 0x8100 | 0x88a8 | 0x9100 | 0x9200)
+    matches!(ethertype, VLAN | 0x88a8 | 0x9100 | 0x9200)
 }
 
 /// Returns true for MPLS, MACsec, provider backbone bridges, TRILL, NSH and B.A.T.M.A.N.

@@ -21,7 +21,7 @@ pub(crate) fn applies<const EXTENDED: bool>(rule: &Rule, packet: &Packet, sets: 
         && (!EXTENDED || (has_icmp_type(rule, packet) && has_length(rule, packet)))
 }
 
-/// Returns false if the rule applies to no packet of this one's [flow](crate::flow_cache).
+/// Returns false if the rule applies to no packet of this one's [flow](crate::flow_cache), whatever its source.
 #[inline(always)]
 pub(crate) fn may_apply_to_flow(rule: &Rule, packet: &Packet) -> bool {
     has_protocol(rule, packet)
@@ -106,9 +106,16 @@ fn hides_protocol(packet: &Packet) -> bool {
         && protocol::is_extension(packet.protocol)
 }
 
+/// Returns true if the rule applies to a source in these lists.
 #[inline(always)]
-fn has_source(rule: &Rule, sets: u64) -> bool {
-    rule.source_set == 0 || sets >> (u32::from(rule.source_set - 1) & 63) & 1 == 1
+pub(crate) fn has_source(rule: &Rule, sets: u64) -> bool {
+    rule.source_set == 0 || sets & set_of(rule) != 0
+}
+
+/// Returns the bit of the list that must contain the source; 0 if there is none.
+#[inline(always)]
+pub(crate) fn set_of(rule: &Rule) -> u64 {
+    u64::from(rule.source_set != 0) << (rule.source_set.wrapping_sub(1) & 63)
 }
 
 #[inline(always)]

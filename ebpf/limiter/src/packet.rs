@@ -3,6 +3,8 @@
 //! These are flat structures without padding or unused variants. They are written to memory that
 //! the kernel's verifier checks, and it rejects writes of uninitialised bytes.
 
+use weir_abi::{Index, Marks};
+
 /// The family of an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u32)]
@@ -43,6 +45,12 @@ impl Address {
             family: Family::V6,
             words,
         }
+    }
+
+    /// Returns its marks as a source.
+    #[inline(always)]
+    pub(crate) const fn marks(&self, index: &Index) -> Marks {
+        index.marks[Index::cell_of(matches!(self.family, Family::V6), self.words[0])]
     }
 }
 

@@ -1,7 +1,7 @@
 //! The working state of a decision.
 
 use weir_abi::{
-    ArmSet, Event, Service,
+    ArmSet, Event, Index, Service,
     maps::{RULES_PER_SERVICE, SPLITS_PER_SIDE},
 };
 
@@ -13,6 +13,7 @@ use crate::{
     prepaid_tokens::PrepaidTokens,
     sampler::Sampler,
     service_cache::ServiceCache,
+    source_sets::LastSearch,
 };
 
 /// The limits that apply to a packet, with the answers of their buckets, and the state that a CPU
@@ -29,7 +30,7 @@ pub struct PacketState {
     pub(crate) service_number: u32,
     /// The limits that may apply.
     pub(crate) service: Service,
-    /// The source lists that contain its source, one bit each.
+    /// The source lists that contain its source, one bit each. Valid if one of those limits names any.
     pub(crate) sets: u64,
     /// The place of its source in each split in which it was assigned and is not counted yet.
     pub(crate) arms: VolatileCell<ArmSet>,
@@ -54,6 +55,7 @@ pub struct PacketState {
     /// Tokens that this CPU has charged in advance.
     pub prepaid: PrepaidTokens,
     pub(crate) sampler: Sampler,
+    pub(crate) last_search: LastSearch,
     matches: [Match; RULES_PER_SERVICE],
     /// Written before it is sent.
     pub(crate) event: Event,
@@ -204,6 +206,7 @@ impl Default for PacketState {
             service_cache: ServiceCache::NONE,
             prepaid: PrepaidTokens::NONE,
             sampler: Sampler::default(),
+            last_search: LastSearch::default(),
             matches: [Match::default(); RULES_PER_SERVICE],
             event: Event::default(),
             participations: Default::default(),
@@ -215,8 +218,13 @@ impl Default for PacketState {
 impl PacketState {
     /// Returns the flow of a TCP or UDP packet. If the cache of services is of an earlier policy, then so are all plans.
     #[inline(always)]
-    pub(crate) fn flow_of(&self, packet: &Packet) -> Flow {
-        Flow::of(packet, self.service_cache.mask(packet.destination.family))
+    pub(crate) fn flow_of(&self, packet: &Packet, generation: u64, index: &Index) -> Flow {
+        let mask = self.service_cache.mask(packet.destination.family);
+        Flow::of(
+            packet,
+            mask,
+            index.ports[side(generation) as usize][usize::from(packet.destination_port)],
+        )
     }
 
     #[inline(always)]
@@ -250,6 +258,12 @@ impl PacketState {
             None
         }
     }
+}
+
+/// Returns the side of a policy with this generation.
+#[inline(always)]
+pub(crate) const fn side(generation: u64) -> u32 {
+    (generation & 1) as u32
 }
 
 impl Match {

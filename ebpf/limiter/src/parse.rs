@@ -8,7 +8,7 @@ use core::hint::cold_path;
 
 use crate::{
     frame::{Frame, MAX_OFFSET, is_quic_initial, through_memory},
-    link::{ETHERNET_BYTES, IPV4, IPV6, Link, link},
+    link::{ETHERNET_BYTES, IPV4, IPV6, Link, VLAN, VLAN_BYTES, link},
     packet::{Address, Family, Packet, Transport, protocol},
 };
 
@@ -63,9 +63,21 @@ pub fn parse(frame: &impl Frame, packet: &mut Packet) -> Parsed {
     }
 }
 
-/// Parses a plain IPv4 packet: TCP or UDP, without tags, options and fragments. Returns `None` for any other frame.
+/// Returns the frame without its first tag of 802.1Q, if it has one. Returns `None` if it is too short for a plain packet.
 #[inline(always)]
-pub(crate) fn plain_ipv4(frame: &impl Frame) -> Option<Packet> {
+pub(crate) fn without_tag<F: Frame>(frame: &F) -> Option<F> {
+    const SHORTEST: usize = ETHERNET_BYTES + IPV4_BYTES + PORTS_BYTES;
+    let frame = frame.with_at_least(SHORTEST)?;
+    match frame.half(ETHERTYPE)? {
+        VLAN => frame.without(VLAN_BYTES).with_at_least(SHORTEST),
+        _ => Some(frame),
+    }
+}
+
+/// Parses a plain IPv4 packet: TCP or UDP, without tags, options and fragments. Returns `None` for any other frame.
+/// `bytes` is the length of the whole frame.
+#[inline(always)]
+pub(crate) fn plain_ipv4(frame: &impl Frame, bytes: u32) -> Option<Packet> {
     // The words are compared in memory order, which saves swapping their bytes.
     const START: u32 = u32::from_ne_bytes([0x08, 0x00, 0x45, 0]);
     const START_MASK: u32 = u32::from_ne_bytes([0xff, 0xff, 0xff, 0]);
@@ -76,6 +88,7 @@ pub(crate) fn plain_ipv4(frame: &impl Frame) -> Option<Packet> {
         return None;
     }
     let packet = Packet {
+        bytes,
         source: Address::v4(frame.word(ETHERNET_BYTES + 12)?),
         destination: Address::v4(frame.word(ETHERNET_BYTES + 16)?),
         protocol: middle.to_ne_bytes()[3],
@@ -86,7 +99,7 @@ pub(crate) fn plain_ipv4(frame: &impl Frame) -> Option<Packet> {
 
 /// Parses a plain IPv6 packet: TCP or UDP, without tags and extension headers. Returns `None` for any other frame.
 #[inline(always)]
-pub(crate) fn plain_ipv6(frame: &impl Frame) -> Option<Packet> {
+pub(crate) fn plain_ipv6(frame: &impl Frame, bytes: u32) -> Option<Packet> {
     const START: u32 = u32::from_ne_bytes([0x86, 0xdd, 0x60, 0]);
     const START_MASK: u32 = u32::from_ne_bytes([0xff, 0xff, 0xf0, 0]);
     let frame = frame.with_at_least(ETHERNET_BYTES + IPV6_BYTES + PORTS_BYTES)?;
@@ -94,6 +107,7 @@ pub(crate) fn plain_ipv6(frame: &impl Frame) -> Option<Packet> {
         return None;
     }
     let packet = Packet {
+        bytes,
         source: address6(&frame, ETHERNET_BYTES + 8)?,
         destination: address6(&frame, ETHERNET_BYTES + 24)?,
         protocol: frame.half(ETHERNET_BYTES + 6)?.to_be_bytes()[0],
@@ -114,7 +128,6 @@ fn with_ports(frame: &impl Frame, offset: usize, mut packet: Packet) -> Option<P
     packet.transport = Transport::Ports;
     packet.source_port = frame.half(offset)?;
     packet.destination_port = frame.half(offset + 2)?;
-    packet.bytes = frame.length();
     Some(packet)
 }
 

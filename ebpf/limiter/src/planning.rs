@@ -4,7 +4,7 @@ use weir_abi::{
     Cost, Rule, Service,
     maps::{SLOTS_PER_SERVICE, sided},
 };
-use weir_bucket::cost_ns;
+use weir_bucket::{Refusal, cost_ns};
 
 use crate::{
     decide::slot_of_service,
@@ -12,17 +12,18 @@ use crate::{
     essential::first_ordinary_source_port,
     flow_cache::{Plan, PlannedLimit, Shape},
     management::entries_with_port,
-    matching::{may_apply_to_flow, units},
+    matching::{has_source, may_apply_to_flow, set_of, units},
     packet::protocol,
     packet_state::PacketState,
     tunnel::is_tunnel,
 };
 
-/// Makes the plan from the packet and the service in `state`, which are of this generation.
+/// Completes the claimed plan from the packet and the service in `state`, which are of this generation.
 #[inline(always)]
 pub fn make_plan<E: Environment>(environment: &E, generation: u64, state: &mut PacketState) {
-    state.flows.claim(generation, state.flow_of(&state.packet));
     let plan = state.flows.claimed();
+    plan.generation = generation;
+    plan.named_sets = 0;
     plan.shape = Shape::Unlimited;
     plan.first_source_port = first_ordinary_source_port(&state.packet);
     plan.limits_quic = false;
@@ -34,11 +35,12 @@ pub fn make_plan<E: Environment>(environment: &E, generation: u64, state: &mut P
 
     let packet = &state.packet;
     let plan = state.flows.claimed();
+    plan.sets &= plan.named_sets;
     if plan.service.needs & Service::EXTENDED != 0 {
         // The loop for extended rules reads their slots from the map.
         plan.service = state.service;
     }
-    if entries_with_port(environment, packet, packet.destination_port) != 0
+    if entries_with_port(environment, packet, plan.flow.port()) != 0
         || (plan.shape == Shape::Unlimited && is_tunnel(packet))
     {
         plan.shape = Shape::General;
@@ -70,7 +72,11 @@ impl<E: Environment> Turn<E> for PlanNext {
             plan.service.needs = Service::EXTENDED;
             return false;
         };
-        if may_apply_to_flow(rule, &state.packet) {
+        if !may_apply_to_flow(rule, &state.packet) {
+            return true;
+        }
+        plan.named_sets |= set_of(rule);
+        if has_source(rule, plan.sets) {
             add_to_service(&mut plan.service, slot, rule, state.service.needs);
             if rule.cost == Cost::Connections as u8 && state.packet.protocol == protocol::UDP {
                 plan.limits_quic = true;
@@ -108,8 +114,7 @@ fn add_to_shape(plan: &mut Plan, side: u32, slot: u32, rule: &Rule) {
         plan.first_source_port = plan.first_source_port.max(u32::from(bound) + 1);
         return;
     }
-    let is_plain =
-        !rule.is_extended() && rule.source_set | rule.split | rule.shadow | rule.prefers_known == 0;
+    let is_plain = !rule.is_extended() && rule.split | rule.shadow == 0;
     let is_keyed = rule.keyed != 0;
     plan.shape = match plan.shape {
         Shape::Unlimited if is_plain && is_keyed => Shape::Keyed,
@@ -123,6 +128,7 @@ fn add_to_shape(plan: &mut Plan, side: u32, slot: u32, rule: &Rule) {
         counts_bits: rule.cost == Cost::Bits as u8,
         tokens: 1,
         cost,
+        refusal: Refusal::default(),
     };
     if is_keyed {
         plan.keyed = limit(cost_ns(1, rule.key_interval, rule.key_shift));

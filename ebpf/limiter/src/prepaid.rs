@@ -40,7 +40,7 @@ pub(crate) fn covers<E: Environment>(
         && entry.units >= cost
         && now.saturating_add(MAX_AGE_NS) < entry.expires_ns
         && environment
-            .limit(slot)
+            .limit(&slot)
             .is_some_and(|limit| limit.sequence() == entry.sequence)
 }
 
@@ -67,7 +67,7 @@ pub fn charge_ahead<E: Environment>(
     tokens: &mut PrepaidTokens,
 ) {
     let slot = rule / 2;
-    let (Some(rule), Some(limit)) = (environment.rule_at(&rule), environment.limit(slot)) else {
+    let (Some(rule), Some(limit)) = (environment.rule_at(&rule), environment.limit(&slot)) else {
         return;
     };
     let prepayment = rule.prepayment;

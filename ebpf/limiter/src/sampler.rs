@@ -60,7 +60,21 @@ impl Sampler {
         self.one_in != 0
     }
 
-    /// Reverses [`Self::count`].
+    /// Counts a packet towards the next event, unless that has to describe it. Returns true if it was counted.
+    #[inline(always)]
+    pub(crate) fn skip(&mut self) -> bool {
+        let weight = self.weight.wrapping_add(1);
+        if weight >= self.distance {
+            core::hint::cold_path();
+            if self.one_in != 0 {
+                return false;
+            }
+        }
+        self.weight = weight;
+        true
+    }
+
+    /// Reverses [`Self::skip`].
     #[inline(always)]
     pub(crate) const fn uncount(&mut self) {
         self.weight = self.weight.wrapping_sub(1);

@@ -77,14 +77,9 @@ impl ServiceCache {
         }; ENTRIES],
     };
 
-    /// Returns a destination's service, after copying it if necessary.
+    /// Reads the settings of the policy with this generation, unless it has them.
     #[inline(always)]
-    pub(crate) fn find(
-        &mut self,
-        generation: u64,
-        destination: &Address,
-        services: &impl Services,
-    ) -> &CachedService {
+    pub(crate) fn adopt(&mut self, generation: u64, services: &impl Services) {
         if self.generation != generation.wrapping_add(1) {
             cold_path();
             self.generation = generation.wrapping_add(1);
@@ -97,6 +92,16 @@ impl ServiceCache {
                 }
             });
         }
+    }
+
+    /// Returns a destination's service, after copying it if necessary. The cache must have adopted the generation.
+    #[inline(always)]
+    pub(crate) fn find(
+        &mut self,
+        generation: u64,
+        destination: &Address,
+        services: &impl Services,
+    ) -> &CachedService {
         let of_family = |[v4, v6]: [u32; 2]| match destination.family {
             Family::V4 => v4,
             Family::V6 => v6,
@@ -130,7 +135,7 @@ impl ServiceCache {
         entry
     }
 
-    /// Returns the bits of each word of a destination that select its service, in the policy of the last search.
+    /// Returns the bits of each word of a destination that select its service, in the adopted policy.
     #[inline(always)]
     pub(crate) const fn mask(&self, family: Family) -> u32 {
         match family {
@@ -222,6 +227,7 @@ mod tests {
             for (newer, number) in steps {
                 generation += newer / 2;
                 let (policy, destination) = (Policy::new(generation), address(number));
+                cache.adopt(generation, &policy);
                 let found = cache.find(generation, &destination, &policy);
                 match policy.number(&destination) {
                     Some(number) => {
@@ -239,6 +245,7 @@ mod tests {
         let (mut cache, destination) = (ServiceCache::NONE, Address::v4(0));
         let policies = [0, 1].map(Policy::new);
         let limits = [0, 0, 1, 1, 0].map(|generation| {
+            cache.adopt(generation as u64, &policies[generation]);
             let found = cache.find(generation as u64, &destination, &policies[generation]);
             found.service.count
         });
@@ -249,6 +256,7 @@ mod tests {
     #[test]
     fn neighbouring_addresses_have_separate_entries() {
         let (mut cache, policy) = (ServiceCache::NONE, Policy::new(0));
+        cache.adopt(0, &policy);
         for _ in 0..10 {
             for host in 1..=4_u8 {
                 let destination = Address::v4(u32::from_ne_bytes([192, 0, 2, host]));

@@ -73,6 +73,7 @@ fn protocol_ports_and_source_must_all_match() {
     let mut host = Host::new([(rule, 0)]);
     assert_eq!(host.decide(&udp(53)), Reason::NoMatch);
     host.source_sets = 0b100;
+    host.generation += 2;
     assert_eq!(host.decide(&udp(53)), Reason::OverLimit);
     assert_eq!(host.decide(&udp(54)), Reason::NoMatch);
     assert_eq!(host.decide(&tcp(53, 0)), Reason::NoMatch);

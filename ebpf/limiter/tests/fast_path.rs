@@ -2,9 +2,10 @@
 
 use proptest::{prelude::*, sample::select, test_runner::RngSeed};
 use weir_abi::{
-    Ban, BanMap, BannedClient, Cost, InstallRequest, Operation, PortRange, Prepayment, Reason, Rule,
+    Ban, BanMap, BannedClient, Cost, InstallRequest, Marks, Operation, PortRange, Prepayment,
+    Reason, Rule,
 };
-use weir_bucket::multiplier;
+use weir_bucket::{Allowance, KnownEntry, KnownPlace, known_hash, multiplier};
 
 use crate::support::{
     START,
@@ -17,10 +18,11 @@ use crate::support::{
 };
 
 const MILLISECOND: u64 = 1_000_000;
+const SOURCES: u8 = 40;
 const MANAGEMENT_PORT: u16 = 2_181;
 
 /// Each function gives a rule one feature.
-const FEATURES: [fn(&mut Rule); 20] = [
+const FEATURES: [fn(&mut Rule); 21] = [
     |rule| rule.protocol = 6,
     |rule| rule.protocol = 17,
     |rule| {
@@ -62,6 +64,7 @@ const FEATURES: [fn(&mut Rule); 20] = [
     |rule| rule.passes_replies = 1,
     |rule| (rule.has_lengths, rule.lengths) = (1, [30, 50]),
     |rule| rule.prefers_known = 1 - rule.keyed,
+    |rule| rule.fraction_bits = 4,
     |rule| rule.on_expiry = 1,
     |rule| rule.on_expiry = 2,
     |rule| rule.membership_end_ns = START + 50 * MILLISECOND,
@@ -76,9 +79,21 @@ fn limits() -> impl Strategy<Value = Vec<(Rule, u64)>> {
         },
         ..host::any()
     };
+    let preferring = Rule {
+        prefers_known: 1,
+        ..host::any()
+    };
     let kinds = vec![
         (host::any(), 30),
+        (preferring, 30),
         (prepaid, 100_000),
+        (
+            Rule {
+                prefers_known: 1,
+                ..prepaid
+            },
+            100_000,
+        ),
         (keyed(100 * MILLISECOND, 3), 0),
         (keyed(16 * MILLISECOND, 70), 0),
         (keyed(1_000, 2_000), 0),
@@ -100,8 +115,8 @@ fn limits() -> impl Strategy<Value = Vec<(Rule, u64)>> {
 fn frames() -> impl Strategy<Value = Vec<u8>> {
     let mut headers = vec![(17, udp_with(&[])), (17, udp_with(&QUIC_INITIALS[0]))];
     headers.extend([SYN, ACK, RST].map(|flags| (6, tcp_header(0, flags))));
-    let port = |usual: u16| prop_oneof![3 => Just(usual), 1 => select(vec![53, 67, 68, 546, 547, 1_900, 4_789, MANAGEMENT_PORT])];
-    let parts = (select(headers), [port(40_000), port(443)], 0..40_u8);
+    let port = |usual: u16| prop_oneof![3 => Just(usual), 1 => select(vec![53, 67, 68, 546, 547, 1_900, 4_789, 9_000, MANAGEMENT_PORT])];
+    let parts = (select(headers), [port(40_000), port(443)], 0..SOURCES);
     let whole = parts.prop_map(|((protocol, mut header), ports, source)| {
         header[..4].copy_from_slice(ports.map(u16::to_be_bytes).as_flattened());
         match source % 4 {
@@ -109,11 +124,16 @@ fn frames() -> impl Strategy<Value = Vec<u8>> {
             _ => from4(ipv4(protocol, 0, 5, &header), [source; 4]),
         }
     });
-    (whole, 0..12, 12..24_usize, 0..80_usize).prop_map(|(mut frame, damage, position, number)| {
+    (whole, 0..16, 12..24_usize, 0..80_usize).prop_map(|(mut frame, damage, position, number)| {
         match damage {
             0 => frame.truncate(number),
             1 | 2 => frame[position] ^= 1 << (number % 8),
-            3 => frame = tagged(&frame, 0x8100),
+            3..6 => frame = tagged(&frame, 0x8100),
+            6 => frame = tagged(&tagged(&frame, 0x8100), [0x8100, 0x88a8][number % 2]),
+            7 => {
+                frame = tagged(&frame, 0x8100);
+                frame.truncate(number);
+            }
             _ => {}
         }
         frame
@@ -127,7 +147,11 @@ fn disturb(host: &mut Host, number: u8) {
         0..20 => host.now += u64::from(number) * MILLISECOND,
         20..24 => host.sampling = [0, 1, 8, 64][usize::from(number % 4)],
         24 => host.is_connected ^= true,
-        25 => host.source_sets ^= 1,
+        25 => {
+            host.source_sets ^= 1;
+            host.listed.values_mut().for_each(|sets| *sets ^= 2);
+            host.generation += 2;
+        }
         26 if last > 0 => host.keep_only(last),
         27 | 28
             if host.hot.is_empty() && host.rules.first().is_some_and(|rule| rule.keyed != 0) =>
@@ -139,11 +163,13 @@ fn disturb(host: &mut Host, number: u8) {
         }
         29 => host.ban_maps ^= BanMap::Clients as u32,
         30 => host.ban_maps ^= BanMap::Prefixes6 as u32,
-        31 | 32 => {
+        31 => host.ban_maps ^= BanMap::Prefixes4 as u32,
+        32..35 => host.needless_marks = [0, 0, u8::MAX][usize::from(number % 3)],
+        35..45 => {
             let grant = InstallRequest {
                 operation: Operation::Grant as u16,
-                rate_multiplier: multiplier(10_000),
-                burst: 10_000,
+                rate_multiplier: multiplier([10_000, 200_000][usize::from(number % 2)]),
+                burst: [50, 10_000, 100_000][usize::from(number % 3)],
                 expires_ns: host.now + 40 * MILLISECOND,
                 ..InstallRequest::default()
             };
@@ -153,12 +179,26 @@ fn disturb(host: &mut Host, number: u8) {
     }
 }
 
-/// Returns a host with an allow-list, bans that are not in force yet, and a table that is too small.
+/// Returns a host with an allow-list, listed and known sources, bans that are not in force yet, and a table that is too small.
 fn crowded_host(limits: &[(Rule, u64)]) -> Host {
     let mut host = Host::new(limits.iter().copied());
     host.keys = Table::new(2, START);
     host.management_ports = vec![(MANAGEMENT_PORT.into(), 1)];
     host.management_sources = named(1);
+    for source in (0..SOURCES).step_by(3) {
+        let word = u32::from_ne_bytes([source; 4]);
+        host.listed.insert(word, u64::from(source / 3 % 4));
+    }
+    for source in (0..SOURCES).step_by(5) {
+        for (rule, _) in limits {
+            let hash = known_hash(rule.key_seed, false, u32::from_be_bytes([source; 4]).into());
+            let place = KnownPlace::of(hash, host.known().line_mask());
+            let entry = KnownEntry::full(place.tag, Allowance::at_least(100.0), START);
+            host.known()
+                .line(place.line)
+                .set(usize::from(source % 7), entry);
+        }
+    }
     let ban = Ban {
         end_ns: u64::MAX,
         own_end_ns: u64::MAX,
@@ -235,15 +275,73 @@ fn destinations_with_other_services_have_other_plans() {
 }
 
 #[test]
-fn a_busy_flow_keeps_its_plan_beside_a_flood_to_all_ports() {
+fn a_busy_flow_keeps_its_plan_beside_a_flood_to_all_destinations() {
     let host = Host::new([(on_port(53), 0)]);
     let mut slow = 0;
-    for port in 0..=u16::MAX {
-        host.decide(&udp(port));
+    for number in 0..=u16::MAX {
+        let mut frame = udp(53);
+        frame[30..32].copy_from_slice(&number.to_be_bytes());
+        host.decide(&frame);
         if host.decide_fast(&udp(53)).is_none() {
             host.decide_generally(&udp(53));
             slow += 1;
         }
     }
     assert!(slow < 2_000, "{slow} packets took the general path");
+}
+
+#[test]
+fn the_fast_path_takes_floods_under_an_edge_policy() {
+    let each = Rule {
+        port_ranges: 1,
+        ports: on_port(53).ports,
+        ..keyed(2 * MILLISECOND, 50)
+    };
+    let all = Rule {
+        prefers_known: 1,
+        ..on_port(53)
+    };
+    let block = Rule {
+        source_set: 1,
+        passes_replies: 1,
+        ..host::any()
+    };
+    let mut host = Host::new([(each, 0), (all, 0), (block, 0)]);
+    host.make_hot(0, [203, 0, 113, 1], 5);
+    host.ban_maps = BanMap::Clients as u32;
+    let frame = |source: u16, port| {
+        let [high, low] = source.to_be_bytes();
+        tagged(&from4(udp(port), [10, high, low, 1]), 0x8100)
+    };
+    host.decide(&frame(0, 53));
+    host.decide(&frame(0, 54));
+    for (number, marks) in (10_000..12_000).zip([0, !Marks::HOT_KEY.0].into_iter().cycle()) {
+        host.needless_marks = marks;
+        assert_eq!(
+            host.decide_fast(&frame(number, 53)),
+            Some(Reason::OverLimit)
+        );
+        assert_eq!(
+            host.decide_fast(&frame(number, number)),
+            Some(Reason::NoMatch)
+        );
+    }
+}
+
+#[test]
+fn listed_and_unlisted_sources_of_a_flow_both_have_plans() {
+    let mut host = Host::new([(
+        Rule {
+            source_set: 1,
+            ..host::any()
+        },
+        0,
+    )]);
+    host.listed.insert(u32::from_ne_bytes([1; 4]), 1);
+    let [listed, unlisted] = [1, 2].map(|source| from4(udp(53), [source; 4]));
+    for _ in 0..2 {
+        host.decide(&listed);
+    }
+    assert_eq!(host.decide_fast(&listed), Some(Reason::OverLimit));
+    assert_eq!(host.decide_fast(&unlisted), Some(Reason::NoMatch));
 }

@@ -1,7 +1,7 @@
 //! Hot keys, which have leased buckets.
 //! Guarantee 1.
 
-use weir_abi::{Cost, HotKey, Reason, Rule, TokenTally};
+use weir_abi::{Cost, HotKey, Marks, Reason, Rule, TokenTally};
 
 use crate::support::{Host, any, frames::from6, from4, ipv6, keyed, udp};
 
@@ -84,6 +84,7 @@ fn a_failed_lookup_of_a_hot_key_changes_nothing() {
         let [mut looks, mut not] = [1, 0].map(|hot_keys| {
             let mut host = Host::new([(rule, 0), (any(), 20)]);
             host.rules[0].hot_keys = hot_keys;
+            host.needless_marks = Marks::HOT_KEY.0;
             host
         });
         for packet in 0..200_u64 {

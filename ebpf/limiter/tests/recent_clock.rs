@@ -257,7 +257,7 @@ impl Witnessed {
             operation: Operation::Export as u16,
             ..InstallRequest::default()
         };
-        let status = install(self.host.limit(0).unwrap(), &mut request, self.host.now);
+        let status = install(self.host.limit(&0).unwrap(), &mut request, self.host.now);
         assert_eq!(status, InstallStatus::Exported);
         request.operation = Operation::Restore as u16;
         assert_eq!(self.host.install(0, request), InstallStatus::Installed);

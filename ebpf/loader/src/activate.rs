@@ -8,7 +8,7 @@ use std::sync::atomic::{Ordering, fence};
 
 use tracing::warn;
 use weir_abi::{
-    InstallRequest, InstallStatus, Operation, PolicyRecord, Rule, Service, Switches, maps,
+    InstallRequest, InstallStatus, Marks, Operation, PolicyRecord, Rule, Service, Switches, maps,
 };
 use weir_model::{
     Amount, LimitId, Nanos, Policy, PolicyVersion, Revision,
@@ -111,21 +111,15 @@ impl Dataplane {
             bans_pass_replies,
             buckets,
         } = prepared;
-        self.maps.switch(|switches| {
+        self.maps.index.switch(|switches| {
             switches.ban_maps &= !Switches::BANS_PASS_REPLIES;
             switches.ban_maps |= if bans_pass_replies {
                 Switches::BANS_PASS_REPLIES
             } else {
                 0
             };
-        })?;
-        // On arm64 the tables could otherwise become visible after the word that selects them.
-        fence(Ordering::SeqCst);
-        self.maps
-            .side
-            .set(0, generation, 0)
-            .map_err(map_error(maps::SIDE))?;
-        self.generation = generation;
+        });
+        self.set_generation(generation)?;
         self.version = version;
         self.slots
             .activate(limits.into_iter().zip(buckets).collect());
@@ -138,6 +132,29 @@ impl Dataplane {
         if let Err(error) = self.drop_inactive_hot_keys() {
             warn!(%error, "could not remove the previous policy's hot keys");
         }
+        Ok(())
+    }
+
+    /// Makes the active policy, which an earlier daemon may have written, fit this daemon's allow-list. A new generation on
+    /// the same side ends the plans that CPUs have made under the earlier list.
+    pub(crate) fn adopt_allow_list(&mut self) -> Result<(), DataplaneError> {
+        let side = (self.generation & 1) as u32;
+        self.maps.index.separate_ports(side, &self.management_ports);
+        // Other daemons take a generation above 0 for a policy.
+        if self.generation == 0 {
+            return Ok(());
+        }
+        self.set_generation(self.generation + 2)
+    }
+
+    fn set_generation(&mut self, generation: u64) -> Result<(), DataplaneError> {
+        // On arm64 the tables could otherwise become visible after the word that selects them.
+        fence(Ordering::SeqCst);
+        self.maps
+            .side
+            .set(0, generation, 0)
+            .map_err(map_error(maps::SIDE))?;
+        self.generation = generation;
         Ok(())
     }
 
@@ -280,6 +297,9 @@ impl Dataplane {
         let sources = tables.sources.iter();
         let sources = sources.map(|(prefix, bits)| (*prefix, words(*bits)));
         self.maps.sources.insert_all(side, sources)?;
+        self.maps
+            .index
+            .write_policy(side, tables, &self.management_ports);
         self.used[side as usize] = Some(buckets.iter().map(|bucket| bucket.slot).collect());
         Ok(())
     }
@@ -307,6 +327,7 @@ impl Dataplane {
     fn clear(&mut self, side: u32) -> Result<(), DataplaneError> {
         self.maps.destinations.clear(side)?;
         self.maps.sources.clear(side)?;
+        self.maps.index.replace(Marks::listed(side), [].into_iter());
         self.splits.clear(&mut self.maps, side)?;
         let error = map_error(maps::RULES);
         // The entries of a former daemon are unknown.

@@ -3,11 +3,12 @@
 use std::{collections::BTreeSet, io, net::IpAddr, sync::atomic::Ordering::Relaxed};
 
 use aya::maps::{HashMap, LpmTrie, Map, MapData, MapError, lpm_trie::Key};
-use weir_abi::{Ban, BanMap, BannedBits, BannedClient, maps};
+use weir_abi::{Ban, BanMap, BannedBits, BannedClient, Marks, maps};
 use weir_model::{ban::MAX_LENGTH_V6, prefix::Prefix};
 
 use crate::{
     error::{DataplaneError, LoadError, map_error},
+    index::{CountedMark, IndexMap},
     raw::MappedWords,
     typed::{Raw, typed},
 };
@@ -17,7 +18,7 @@ const CLIENT_LENGTH_V4: u8 = 32;
 
 type Trie = LpmTrie<MapData, Raw<BannedBits>, Raw<Ban>>;
 
-/// The three maps, and the filter before the first one.
+/// The three maps, the marks of their entries, and the filter before the first map.
 pub(crate) struct BanMaps {
     clients: HashMap<MapData, Raw<BannedClient>, Raw<Ban>>,
     prefixes4: Trie,
@@ -25,6 +26,10 @@ pub(crate) struct BanMaps {
     filter: MappedWords,
     /// The entries of `clients`, behind their bits in the filter. Exactly these bits are set.
     filtered: BTreeSet<(u32, BannedClient)>,
+    /// The entries of both tries.
+    prefixes: BTreeSet<Prefix>,
+    client_mark: CountedMark,
+    prefix_mark: CountedMark,
 }
 
 impl BanMaps {
@@ -32,6 +37,7 @@ impl BanMaps {
     pub(crate) fn open(
         open: impl Fn(&'static str) -> Result<Map, LoadError>,
         filter: MappedWords,
+        index: &IndexMap,
     ) -> Result<Self, LoadError> {
         let trie = |name| typed(name, open(name)?);
         Ok(Self {
@@ -40,10 +46,13 @@ impl BanMaps {
             prefixes6: trie(maps::BANNED_PREFIXES6)?,
             filter,
             filtered: BTreeSet::new(),
+            prefixes: BTreeSet::new(),
+            client_mark: CountedMark::new(index.clone(), Marks::BANNED_CLIENT),
+            prefix_mark: CountedMark::new(index.clone(), Marks::BANNED_PREFIX),
         })
     }
 
-    /// Returns all entries, and derives the filter from them. Call it before the first write.
+    /// Returns all entries, and derives the marks and the filter from them. Call it before the first write.
     pub(crate) fn read(&mut self) -> Result<Vec<(Prefix, Ban)>, DataplaneError> {
         let mut entries = Vec::new();
         let mut filter = vec![0; self.filter.len()];
@@ -73,13 +82,18 @@ impl BanMaps {
                 entries.extend(prefix.map(|prefix| (prefix, ban)));
             }
         }
+        let banned = entries.iter().map(|(prefix, _)| *prefix);
+        let is_client = |prefix: &Prefix| map_of(*prefix) == BanMap::Clients;
+        self.client_mark.replace(banned.clone().filter(is_client));
+        self.prefixes = banned.filter(|prefix| !is_client(prefix)).collect();
+        self.prefix_mark.replace(self.prefixes.iter().copied());
         Ok(entries)
     }
 
     /// Sets the entry of a prefix, or removes it.
     pub(crate) fn write(&mut self, prefix: Prefix, ban: Option<Ban>) -> Result<(), DataplaneError> {
         let (name, trie) = match map_of(prefix) {
-            BanMap::Clients => return self.write_client(prefix.address(), ban),
+            BanMap::Clients => return self.write_client(prefix, ban),
             BanMap::Prefixes4 => (maps::BANNED_PREFIXES4, &mut self.prefixes4),
             BanMap::Prefixes6 => (maps::BANNED_PREFIXES6, &mut self.prefixes6),
         };
@@ -88,10 +102,17 @@ impl BanMaps {
             Some(ban) => trie.insert(&key, Raw(ban), 0),
             None => trie.remove(&key).or_else(ignore_absence),
         };
-        written.map_err(map_error(name))
+        written.map_err(map_error(name))?;
+        match ban {
+            Some(_) if self.prefixes.insert(prefix) => self.prefix_mark.add(prefix),
+            None if self.prefixes.remove(&prefix) => self.prefix_mark.remove(prefix),
+            _ => {}
+        }
+        Ok(())
     }
 
-    fn write_client(&mut self, address: IpAddr, ban: Option<Ban>) -> Result<(), DataplaneError> {
+    fn write_client(&mut self, prefix: Prefix, ban: Option<Ban>) -> Result<(), DataplaneError> {
+        let address = prefix.address();
         let key = Raw(BannedClient {
             bits: bits_of(address),
             family: if address.is_ipv4() { 4 } else { 6 },
@@ -101,6 +122,11 @@ impl BanMaps {
             None => self.clients.remove(&key).or_else(ignore_absence),
         };
         written.map_err(map_error(maps::BANNED_CLIENTS))?;
+        match (self.filtered.contains(&(key.0.filter_bit(), key.0)), ban) {
+            (false, Some(_)) => self.client_mark.add(prefix),
+            (true, None) => self.client_mark.remove(prefix),
+            _ => {}
+        }
         self.update_filter(key.0, ban.is_some());
         Ok(())
     }

@@ -147,7 +147,7 @@ impl Bans {
     /// Writes the oldest changes to the kernel, and returns the number of those that still wait.
     pub(crate) fn write(&mut self, maps: &mut Maps, now: Nanos) -> Result<usize, DataplaneError> {
         self.sweep(now);
-        self.switch_maps(maps)?;
+        self.switch_maps(maps);
         for _ in 0..MAX_WRITES {
             let Some(prefix) = self.waiting.pop_front() else {
                 break;
@@ -175,19 +175,19 @@ impl Bans {
         }
         // The kernel's value is unknown, and this one differs from every valid one.
         self.switched_on = u32::MAX;
-        self.switch_maps(maps)
+        self.switch_maps(maps);
+        Ok(())
     }
 
     /// Lets packets skip the maps that have no bans.
-    fn switch_maps(&mut self, maps: &mut Maps) -> Result<(), DataplaneError> {
+    fn switch_maps(&mut self, maps: &Maps) {
         let used = self.used_maps();
         if used != self.switched_on {
             let set = |switches: &mut Switches| {
                 switches.ban_maps = switches.ban_maps & Switches::BANS_PASS_REPLIES | used
             };
-            maps.switch(set)?;
+            maps.index.switch(set);
             self.switched_on = used;
         }
-        Ok(())
     }
 }

@@ -1,6 +1,6 @@
 //! The maps and programs of a host, through open descriptors.
 
-use std::{io, os::fd::BorrowedFd};
+use std::{collections::BTreeSet, io, os::fd::BorrowedFd};
 
 use aya::maps::{Array, MapData};
 use weir_abi::{KeyLine, Totals};
@@ -14,6 +14,7 @@ use crate::{
     hooks::Coverage,
     hot_keys::HotKeys,
     maintenance::Maintenance,
+    management,
     maps::{self, Maps},
     options::LoadOptions,
     pins::PinGroup,
@@ -48,6 +49,8 @@ pub struct Dataplane {
     pub(crate) membership_end: Nanos,
     /// See [`Dataplane::limit_management`].
     pub(crate) limits_management: bool,
+    /// The TCP and UDP ports of the allow-list.
+    pub(crate) management_ports: BTreeSet<u16>,
     pub(crate) key_seed: u64,
     /// See [`Cpus::possible`](crate::Cpus::possible).
     pub(crate) possible_cpus: u32,
@@ -97,11 +100,13 @@ impl Dataplane {
             membership_end: options.membership_end,
             possible_cpus: options.cpus.possible,
             limits_management: false,
+            management_ports: management::ports_of(&options.management),
             inherited: Inherited::default(),
             coverage: None,
             lock: None,
         };
         dataplane.reload()?;
+        dataplane.adopt_allow_list()?;
         dataplane.bans.read(&mut dataplane.maps)?;
         Ok(dataplane)
     }

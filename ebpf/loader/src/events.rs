@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use weir_abi::{Event, Reason, from_bytes};
 use weir_model::{LimitId, Nanos};
 
-use crate::{dataplane::Dataplane, error::DataplaneError};
+use crate::dataplane::Dataplane;
 
 /// A sampled packet with its verdict.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -93,17 +93,13 @@ impl Dataplane {
     }
 
     /// Sets the sampling rate: about one packet in `one_in`, rounded up to a power of two; 0 for none.
-    ///
-    /// # Errors
-    ///
-    /// If the map cannot be written.
-    pub fn set_sampling(&mut self, one_in: u32) -> Result<(), DataplaneError> {
+    pub fn set_sampling(&mut self, one_in: u32) {
         let power = if one_in == 0 {
             0
         } else {
             one_in.checked_next_power_of_two().unwrap_or(1 << 31)
         };
-        self.maps.switch(|switches| switches.sampling = power)
+        self.maps.index.switch(|switches| switches.sampling = power);
     }
 }
 

@@ -8,13 +8,13 @@
 //!   once, so a packet of the former key could otherwise spend the new key's tokens.
 //! - The limit's rule contains the number of its entries, and is updated last, so that packets do not search in
 //!   vain for long. It may be wrong for a moment, or permanently after a crash: if it is too large, packets
-//!   search in vain; if it is zero, the key is treated as an ordinary one.
+//!   search in vain; if it is zero, the key is treated as an ordinary one. The same holds for the key's mark in the index.
 //!
 //! All state is in the kernel, so a restarted daemon continues with it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use weir_abi::{HotKey as Entry, InstallRequest, InstallStatus, Operation, Rule, maps};
+use weir_abi::{HotKey as Entry, InstallRequest, InstallStatus, Marks, Operation, Rule, maps};
 use weir_model::{HotKey, LimitId, Revision};
 
 use crate::{
@@ -155,13 +155,18 @@ impl Dataplane {
         self.hot.known().map(|known| known.entry.slot)
     }
 
-    /// Updates the number of hot keys in the rules of these slots, on both sides.
+    /// Updates the number of hot keys in the rules of these slots, on both sides, and the marks of the keys.
     pub(crate) fn count_hot_keys(
         &mut self,
         limit_slots: impl Iterator<Item = u32>,
     ) -> Result<(), DataplaneError> {
         let error = map_error(maps::RULES);
-        for slot in limit_slots.collect::<BTreeSet<u32>>() {
+        let limit_slots: BTreeSet<u32> = limit_slots.collect();
+        if !limit_slots.is_empty() {
+            let keys = self.hot.known().map(|known| known.key.key);
+            self.maps.index.replace(Marks::HOT_KEY, keys);
+        }
+        for slot in limit_slots {
             let hot_keys = self.hot.count(slot);
             for side in [0, 1] {
                 let index = maps::sided(slot, side);

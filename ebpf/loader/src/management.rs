@@ -1,7 +1,7 @@
 //! The management allow-list: traffic that passes before any limit is checked.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     os::fd::{AsFd as _, OwnedFd},
 };
 
@@ -96,7 +96,11 @@ pub(crate) fn write(
         }
     }
     highest
-        .set(0, highest_port(entries), 0)
+        .set(
+            0,
+            ports_of(entries).last().map_or(0, |port| u32::from(*port)),
+            0,
+        )
         .map_err(|error| refused(maps::HIGHEST_MANAGEMENT_PORT, error))?;
     let written = sources
         .clear(0)
@@ -104,16 +108,15 @@ pub(crate) fn write(
     written.map_err(|error| refused("the allow-list's sources", error))
 }
 
-/// Returns the highest TCP or UDP port of the allow-list; 0 if it has none.
-fn highest_port(entries: &[ManagementEntry]) -> u32 {
+/// Returns the TCP and UDP ports of the allow-list.
+pub(crate) fn ports_of(entries: &[ManagementEntry]) -> BTreeSet<u16> {
     let of_ports = entries
         .iter()
         .flat_map(indexes)
         .filter(|index| *index < maps::management_protocol(0));
     of_ports
-        .map(|index| index % maps::PORTS as u32)
-        .max()
-        .unwrap_or(0)
+        .map(|index| (index % maps::PORTS as u32) as u16)
+        .collect()
 }
 
 fn compile(entries: &[ManagementEntry]) -> Result<Tables, LoadError> {

@@ -4,14 +4,15 @@ use std::{os::fd::AsFd as _, path::Path};
 
 use aya::maps::{Array, HashMap, Map, MapData, PerCpuArray, RingBuf};
 use weir_abi::{
-    GroupCounters, HotKey, LimitCounters, LimitSlot, PolicyRecord, Rule, Service, Split, Switches,
-    Totals, maps,
+    GroupCounters, HotKey, LimitCounters, LimitSlot, PolicyRecord, Rule, Service, Split, Totals,
+    maps,
 };
 
 use crate::{
     ban_maps::BanMaps,
     batch::Batch,
-    error::{DataplaneError, LoadError, file_error, map_error, refused},
+    error::{LoadError, file_error, refused},
+    index::IndexMap,
     raw::{MappedWords, WordMap},
     sys,
     tries::Tries,
@@ -34,9 +35,9 @@ pub(crate) struct Maps {
     pub(crate) known: MappedWords,
     pub(crate) candidates: RingBuf<MapData>,
     pub(crate) events: RingBuf<MapData>,
-    switches: Array<MapData, Raw<Switches>>,
     pub(crate) side: Array<MapData, u64>,
     pub(crate) policies: Array<MapData, Raw<PolicyRecord>>,
+    pub(crate) index: IndexMap,
     pub(crate) rules: Array<MapData, Raw<Rule>>,
     pub(crate) services: Array<MapData, Raw<Service>>,
     pub(crate) splits: Array<MapData, Raw<Split>>,
@@ -53,17 +54,6 @@ impl Maps {
         self.limits.len() - maps::HOT_SLOTS as u32
     }
 
-    /// Changes some of the switches, and keeps the others.
-    pub(crate) fn switch(
-        &mut self,
-        change: impl FnOnce(&mut Switches),
-    ) -> Result<(), DataplaneError> {
-        let error = map_error(maps::SWITCHES);
-        let mut switches = self.switches.get(&0, 0).map_err(&error)?;
-        change(&mut switches.0);
-        self.switches.set(0, switches, 0).map_err(error)
-    }
-
     /// Opens a pinned map of hot keys, which has the same form in every layout.
     pub(crate) fn open_hot(path: &Path) -> Result<HashMap<MapData, Raw<HotKey>, u64>, LoadError> {
         typed(maps::HOT, open(path, false)?)
@@ -76,6 +66,7 @@ impl Maps {
             let words = WordMap::open(&path(name)).and_then(|words| words.memory());
             words.map_err(|source| refused(name, source))
         };
+        let index = IndexMap::new(mapped(maps::INDEX)?);
         Ok(Self {
             limits: typed(maps::LIMITS, self::open(&path(maps::LIMITS), true)?)?,
             counts: Batch::open(&path(maps::COUNTERS), &path(maps::MORE_COUNTERS))?,
@@ -88,8 +79,8 @@ impl Maps {
             known: mapped(maps::KNOWN)?,
             candidates: typed(maps::CANDIDATES, open(maps::CANDIDATES)?)?,
             events: typed(maps::EVENTS, open(maps::EVENTS)?)?,
-            switches: typed(maps::SWITCHES, open(maps::SWITCHES)?)?,
-            bans: BanMaps::open(open, mapped(maps::BAN_FILTER)?)?,
+            bans: BanMaps::open(open, mapped(maps::BAN_FILTER)?, &index)?,
+            index,
             side: typed(maps::SIDE, open(maps::SIDE)?)?,
             policies: typed(maps::POLICIES, open(maps::POLICIES)?)?,
             rules: typed(maps::RULES, open(maps::RULES)?)?,

@@ -3,7 +3,7 @@
 use aya::maps::lpm_trie::Key;
 use weir_abi::{
     Ban, BannedBits, BannedClient, Connection, ConnectionKey, CounterKey, GroupCounters, HotKey,
-    KeyLine, KnownLine, LimitCounters, LimitSlot, PolicyRecord, Rule, Service, Split, Switches,
+    Index, KeyLine, KnownLine, LimitCounters, LimitSlot, PolicyRecord, Rule, Service, Split,
     Totals, maps,
 };
 
@@ -36,7 +36,6 @@ pub(crate) fn shape(name: &str, sizes: Sizes) -> (u32, u32, u32) {
         maps::KNOWN => (index, size_of::<KnownLine>(), sizes.known_lines as usize),
         maps::CANDIDATES => (0, 0, maps::CANDIDATE_RING_BYTES),
         maps::KEY_SEED => (index, size_of::<u64>(), 1),
-        maps::SWITCHES => (index, size_of::<Switches>(), 1),
         maps::BAN_FILTER => (index, size_of::<u64>(), maps::BAN_FILTER_WORDS),
         maps::BANNED_CLIENTS => (size_of::<BannedClient>(), size_of::<Ban>(), maps::BANS),
         maps::BANNED_PREFIXES4 | maps::BANNED_PREFIXES6 => {
@@ -46,6 +45,7 @@ pub(crate) fn shape(name: &str, sizes: Sizes) -> (u32, u32, u32) {
         maps::TOTALS | maps::INHERITED_TOTALS => (index, size_of::<Totals>(), 1),
         maps::SIDE => (index, size_of::<u64>(), 1),
         maps::POLICIES => (index, size_of::<PolicyRecord>(), 2),
+        maps::INDEX => (index, size_of::<Index>(), 1),
         maps::RULES => (index, size_of::<Rule>(), 2 * slots),
         maps::SERVICES => (index, size_of::<Service>(), 2 * maps::SERVICES_PER_SIDE),
         maps::SPLITS => (index, size_of::<Split>(), 2 * maps::SPLITS_PER_SIDE),

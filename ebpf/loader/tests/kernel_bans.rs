@@ -200,7 +200,7 @@ fn packets_that_a_limit_has_banned_are_sampled_and_not_charged() {
             .activate(&policy([dns]), PolicyVersion(1))
             .unwrap();
 
-        dataplane.set_sampling(1).unwrap();
+        dataplane.set_sampling(1);
         let sources = ["198.18.0.7", "198.19.7.1", "2001:db8:7::1"];
         for source in sources {
             assert!(!passes(&dataplane, source));
@@ -216,7 +216,7 @@ fn packets_that_a_limit_has_banned_are_sampled_and_not_charged() {
             assert_eq!(sample.limits, [LimitId::of("stingy")]);
         }
 
-        dataplane.set_sampling(8).unwrap();
+        dataplane.set_sampling(8);
         for _ in 0..100 {
             assert!(!passes(&dataplane, "198.18.0.7"));
         }
@@ -274,7 +274,7 @@ fn an_import_is_written_in_parts_and_keeps_the_sampling() {
         dataplane
             .activate(&policy([stingy(1)]), PolicyVersion(1))
             .unwrap();
-        dataplane.set_sampling(1).unwrap();
+        dataplane.set_sampling(1);
         for number in 0..4_500_u32 {
             let address = IpAddr::V4((0xc612_0000 + number).into());
             dataplane.set_ban(Prefix::containing(address, 32).unwrap(), Nanos::NEVER);

@@ -116,7 +116,7 @@ fn cost_of_a_packet() {
                 .unwrap();
             promote_key(&mut dataplane, name, &limits);
             for one_in in [0, 64] {
-                dataplane.set_sampling(one_in).unwrap();
+                dataplane.set_sampling(one_in);
                 let least = (0..ROUNDS)
                     .map(|_| {
                         let _ = dataplane.samples(100_000);

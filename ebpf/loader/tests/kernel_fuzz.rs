@@ -451,7 +451,7 @@ fn compare(
     dataplane.samples(usize::MAX);
     // Half of the policies are tested with sampling.
     let sampling = random.below(2) as u32;
-    dataplane.set_sampling(sampling).unwrap();
+    dataplane.set_sampling(sampling);
     let mut comparison = Comparison {
         on_host: HostKernel::new(policy.clone(), now),
         hot: Vec::new(),

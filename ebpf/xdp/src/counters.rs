@@ -1,6 +1,6 @@
 //! The counters of the present CPU, which are in a per-CPU array or, beyond its end, in a hash map.
 
-use core::hint::cold_path;
+use core::{hint::cold_path, ptr};
 
 use aya_ebpf::{
     bindings::BPF_NOEXIST,
@@ -21,16 +21,16 @@ static ZEROS: [u64; size_of::<LimitCounters>() / 8] = [0; _];
 pub(crate) fn update<T, const ENTRIES: usize>(
     array: &PerCpuArray<T, ENTRIES>,
     more: &HashMap<CounterKey, T, 1, SPARSE>,
-    index: u32,
+    index: &u32,
     count: impl FnOnce(&mut T),
 ) {
     const { assert!(size_of::<T>() <= size_of_val(&ZEROS)) };
     // SAFETY: these are a map, and a key of its size.
-    let mut counters = unsafe { bpf_map_lookup_elem(address(array), (&raw const index).cast()) };
+    let mut counters = unsafe { bpf_map_lookup_elem(address(array), ptr::from_ref(index).cast()) };
     if counters.is_null() {
         cold_path();
-        // SAFETY: a reference is valid. The index is read from the stack again, so that no register has to keep it.
-        counters = find_or_add(address(more), unsafe { (&raw const index).read_volatile() });
+        // SAFETY: a reference is valid. The index is read again, so that no register has to keep it.
+        counters = find_or_add(address(more), unsafe { ptr::read_volatile(index) });
         if counters.is_null() {
             return;
         }
@@ -59,5 +59,5 @@ fn find_or_add(map: *mut core::ffi::c_void, index: u32) -> *mut core::ffi::c_voi
 
 #[inline(always)]
 const fn address<M>(map: &M) -> *mut core::ffi::c_void {
-    core::ptr::from_ref(map).cast_mut().cast()
+    ptr::from_ref(map).cast_mut().cast()
 }

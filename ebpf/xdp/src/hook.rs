@@ -1,5 +1,7 @@
 //! The steps of a decision, which are the same at XDP and at tc.
 
+use core::hint::black_box;
+
 use weir_limiter::{Frame as _, Merging, Origin, Parsed};
 
 use crate::{
@@ -58,7 +60,12 @@ pub(crate) fn decide<C: Context>(context: C) -> u32 {
 #[inline(always)]
 pub(crate) fn fast_path<C: Context>(context: C) -> u32 {
     let reason = weir_limiter::decide_fast(&Surroundings { context }, || context.regular());
-    reason.map_or(UNDECIDED, |reason| result::<C>(reason.passes()))
+    let Some(reason) = reason else {
+        // Without a block of its own, this result would be set before each branch that leads here.
+        black_box(());
+        return UNDECIDED;
+    };
+    result::<C>(reason.passes())
 }
 
 #[inline(always)]

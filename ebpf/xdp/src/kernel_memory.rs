@@ -47,6 +47,12 @@ impl Memory for KernelMemory {
     }
 
     #[inline(always)]
+    unsafe fn peek_byte(word: *const u64, number: u32) -> u8 {
+        // SAFETY: the caller promises a valid word, and the target is little-endian.
+        unsafe { ptr::read_volatile(word.cast::<u8>().add(number as usize % 8)) }
+    }
+
+    #[inline(always)]
     unsafe fn store(word: *mut u64, value: u64) {
         // SAFETY: the caller promises a valid word.
         unsafe { ptr::write_volatile(word, value) };

@@ -9,8 +9,8 @@ use aya_ebpf::{
 };
 use weir_abi::{
     Ban, BannedBits, BannedClient, Connection, ConnectionKey, CounterKey, GroupCounters, HotKey,
-    KeyLine, KnownLine, LimitCounters, LimitSlot, ManagementSource, PolicyRecord, Rule, Service,
-    Split, Switches, Totals, maps::*,
+    Index, KeyLine, KnownLine, LimitCounters, LimitSlot, ManagementSource, PolicyRecord, Rule,
+    Service, Split, Totals, maps::*,
 };
 use weir_limiter::{Datagram, DatagramKey, PacketState, SPARED_KINDS};
 
@@ -58,8 +58,6 @@ pub(crate) static REPORT_BUDGET: Array<u64, 1> = Array::new();
 #[btf_map]
 pub(crate) static EVENTS: RingBuf<(), { EVENT_RING_BYTES }> = RingBuf::new();
 #[btf_map]
-pub(crate) static SWITCHES: Array<Switches, 1> = Array::new();
-#[btf_map]
 pub(crate) static TOTALS: PerCpuArray<Totals, 1> = PerCpuArray::new();
 /// Used by user space only, like the next one.
 #[btf_map]
@@ -74,6 +72,8 @@ pub(crate) static WORK: PerCpuArray<PacketState, 1> = PerCpuArray::new();
 pub(crate) static SIDE: Array<u64, 1> = Array::new();
 #[btf_map]
 pub(crate) static POLICIES: Array<PolicyRecord, 2> = Array::new();
+#[btf_map]
+pub(crate) static INDEX: Array<Index, 1, PAGE_ALIGNED> = Array::new();
 #[btf_map]
 pub(crate) static RULES: Array<Rule, { 2 * DEFAULT_SLOTS }, PAGE_ALIGNED> = Array::new();
 #[btf_map]

@@ -59,7 +59,7 @@ extern "C" fn weir_install_request(context: *mut xdp_md, index: u32) -> u32 {
 
 #[inline(always)]
 fn install_one(request: &mut InstallRequest) {
-    let status = match limit(request.slot) {
+    let status = match limit(&{ request.slot }) {
         Some(slot) => {
             let now = now();
             request.decided_ns = now;

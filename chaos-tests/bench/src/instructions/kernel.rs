@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Context as _, Result, bail};
 use aya::maps::{MapInfo, MapType};
-use weir_abi::maps::{CAST_TO_RECORD, EVENTS, KNOWN, SWITCHES};
+use weir_abi::maps::{CAST_TO_RECORD, EVENTS, INDEX, KNOWN};
 use weir_chaos::clock;
 
 use super::memory::{Memory, Sharing};
@@ -15,7 +15,7 @@ use crate::attached::read_value;
 /// The sampling interval that a daemon chooses at ten million packets a second. An idle one samples every packet.
 const SAMPLING: u32 = 1_024;
 /// The maps whose first word is that interval, in this version and in earlier ones.
-const SAMPLING_MAPS: [&str; 2] = [SWITCHES, "SAMPLING"];
+const SAMPLING_MAPS: [&str; 3] = [INDEX, "SWITCHES", "SAMPLING"];
 const TICK: Duration = Duration::from_millis(4);
 
 /// The part of the kernel that a program sees.

@@ -155,7 +155,7 @@ impl WeirEdge {
         dataplane.hot_keys().next().context("no key is hot")?;
         banned().for_each(|prefix| dataplane.set_ban(prefix, Nanos::NEVER));
         while dataplane.write_bans(weir_loader::now())? > 0 {}
-        dataplane.set_sampling(SAMPLING)?;
+        dataplane.set_sampling(SAMPLING);
 
         let dataplane = Arc::new(Mutex::new(dataplane));
         let shared = Arc::clone(&dataplane);

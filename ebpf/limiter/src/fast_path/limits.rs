@@ -3,14 +3,16 @@
 use core::hint::cold_path;
 
 use weir_abi::Rule;
-use weir_bucket::{KeyAnswer, KeyVerdict, charge, cost_ns};
+use weir_bucket::{KeyAnswer, KeyVerdict, Refusal, above_headroom, charge, cost_ns, shortfall};
 
 use crate::{
     charging::MAX_MORE,
     clock::MAX_AGE_NS,
+    counting::{count_one, size_of_frame},
     environment::Environment,
     flow_cache::PlannedLimit,
     key_request::KeyRequest,
+    known::Source,
     matching::{tokens, units},
     packet::Packet,
     packet_state::{Match, Verdict},
@@ -22,7 +24,7 @@ use crate::{
 
 /// A limit, and the cost of the packet for it.
 pub(super) struct Charge<'a> {
-    planned: &'a PlannedLimit,
+    planned: &'a mut PlannedLimit,
     rule: &'a Rule,
 }
 
@@ -38,7 +40,11 @@ impl<'a> Charge<'a> {
         if planned.counts_bits {
             cold_path();
             planned.tokens = tokens(rule, packet);
-            planned.cost = cost_of(rule, planned.tokens);
+            let cost = cost_of(rule, planned.tokens);
+            if cost < planned.cost {
+                planned.refusal = Refusal::default();
+            }
+            planned.cost = cost;
         }
         Some(Self { planned, rule })
     }
@@ -51,17 +57,48 @@ impl<'a> Charge<'a> {
 
     /// Returns the limit in the form that is counted.
     #[inline(always)]
-    pub(super) fn result(&self, verdict: Verdict) -> Match {
-        Match {
-            slot: self.planned.slot,
-            tokens: self.planned.tokens,
+    pub(super) fn result(&self, verdict: Verdict) -> Outcome<'_> {
+        Outcome {
+            planned: self.planned,
             verdict,
-            ..Match::default()
+            is_shared: false,
+            is_charged: false,
         }
     }
 }
 
-/// A keyed limit without hot keys.
+/// The answer of one limit to a packet.
+pub(super) struct Outcome<'a> {
+    pub(super) planned: &'a PlannedLimit,
+    pub(super) verdict: Verdict,
+    /// See [`Match::pressure`].
+    pub(super) is_shared: bool,
+    /// See [`Match::charged`].
+    pub(super) is_charged: bool,
+}
+
+impl Outcome<'_> {
+    /// Counts the packet for the limit.
+    #[inline(always)]
+    pub(super) fn count(&self, environment: &impl Environment, packet: &Packet, passes: bool) {
+        environment.count_limit(
+            &self.planned.slot,
+            #[inline(always)]
+            |counters| {
+                let one = Match {
+                    tokens: self.planned.tokens,
+                    verdict: self.verdict,
+                    pressure: self.is_shared,
+                    charged: self.is_charged,
+                    ..Match::default()
+                };
+                count_one(counters, &one, size_of_frame(packet), passes);
+            },
+        );
+    }
+}
+
+/// A keyed limit, for a key that is not hot.
 pub(super) struct Keyed<'a> {
     pub(super) charge: Charge<'a>,
     hash: u64,
@@ -79,10 +116,6 @@ impl<'a> Keyed<'a> {
         let cost_of = |rule: &Rule, tokens| cost_ns(tokens, rule.key_interval, rule.key_shift);
         let charge = Charge::new(environment, planned, packet, cost_of)?;
         let rule = charge.rule;
-        if rule.hot_keys != 0 {
-            cold_path();
-            return None;
-        }
         Some(Self {
             charge,
             hash: hash(rule.key_seed, &masked(rule, &packet.source)),
@@ -94,6 +127,12 @@ impl<'a> Keyed<'a> {
     #[inline(always)]
     pub(super) const fn is_slow(&self) -> bool {
         self.charge.planned.cost > MAX_AGE_NS
+    }
+
+    /// Returns true if a recent reading can refuse its packets, or admit them.
+    #[inline(always)]
+    pub(super) const fn may_use_recent_reading(&self) -> bool {
+        self.is_slow() || self.charge.rule.key_burst_ns >= MIN_BURST_NS
     }
 
     /// Returns true if the key exceeds its limit by more than the age of a recent reading.
@@ -108,8 +147,7 @@ impl<'a> Keyed<'a> {
     /// Charges the key by a recent reading. Returns false if that needs the present time.
     #[inline(always)]
     pub(super) fn admits_since(&mut self, environment: &impl Environment, reading: u64) -> bool {
-        self.charge.rule.key_burst_ns >= MIN_BURST_NS
-            && self.note(self.request(0).check_since(environment, reading, true)) == Verdict::Admits
+        self.note(self.request(0).check_since(environment, reading, true)) == Verdict::Admits
     }
 
     /// Checks the key at the present time, and charges it if `commit` is set.
@@ -166,9 +204,9 @@ impl<'a> Keyed<'a> {
 
     /// Returns the limit in the form that is counted.
     #[inline(always)]
-    pub(super) fn result(&self, verdict: Verdict) -> Match {
-        Match {
-            pressure: self.is_shared,
+    pub(super) fn result(&self, verdict: Verdict) -> Outcome<'_> {
+        Outcome {
+            is_shared: self.is_shared,
             ..self.charge.result(verdict)
         }
     }
@@ -214,19 +252,38 @@ impl<'a> Aggregate<'a> {
         tokens.spend(self.charge.planned.slot, self.charge.planned.cost);
     }
 
-    /// Charges the bucket, and returns false if it is empty. Returns `None` if the grant has expired, or another CPU
-    /// interferes.
+    /// Charges the bucket, and returns false if it refuses the packet. Returns `None` if the grant has expired, another
+    /// CPU interferes, or the packet of a known source needs the headroom.
     #[inline(always)]
-    pub(super) fn admits<E: Environment>(&self, environment: &E, now: u64) -> Option<bool> {
-        let cost = self.charge.planned.cost;
-
-        let limit = environment.limit(self.charge.planned.slot)?;
-        let entitlement = limit.entitlement_at(now)?;
-        let level = limit.level();
-        match charge(level, limit.shared_part(entitlement), cost) {
-            Some(charged) => (limit.exchange_level(level, charged) == level).then_some(true),
-            None => Some(false),
+    pub(super) fn admits<E: Environment>(
+        &mut self,
+        environment: &E,
+        packet: &Packet,
+        now: u64,
+    ) -> Option<bool> {
+        let Charge { planned, rule } = &mut self.charge;
+        let limit = environment.limit(&planned.slot)?;
+        if !limit.still_refuses(&planned.refusal, now) {
+            let version = limit.version();
+            let mut entitlement = limit.shared_part(limit.entitlement_at(now)?);
+            let level = limit.level();
+            if rule.prefers_known != 0 {
+                entitlement = above_headroom(entitlement, planned.cost);
+            }
+            if let Some(charged) = charge(level, entitlement, planned.cost) {
+                return (limit.exchange_level(level, charged) == level).then_some(true);
+            }
+            planned.refusal =
+                limit.refusal(version, shortfall(level, entitlement, planned.cost), now);
         }
+        if rule.prefers_known != 0 {
+            let source = Source::find(environment, rule, &packet.source)?;
+            if source.is_known() {
+                return None;
+            }
+            source.note(environment, planned.slot, now);
+        }
+        Some(false)
     }
 
     /// Charges the bucket for the next packets of this CPU, if the limit is large enough.

@@ -1,19 +1,20 @@
 //! The fast path, which decides about the common packet.
 //!
-//! The common packet is plain TCP or UDP, and its flow has a [plan](crate::flow_cache) with at most one keyed and one
-//! aggregate limit. Its state stays in registers. The fast path either has exactly the effect of the
+//! The common packet is plain TCP or UDP with at most one VLAN tag, and its flow has a [plan](crate::flow_cache) with at
+//! most one keyed and one aggregate limit. Its state stays in registers. The fast path either has exactly the effect of the
 //! [general path](mod@crate::decide), or leaves the packet to it without a charge.
 
 mod limits;
+mod marked;
 mod shapes;
 
 use core::hint::cold_path;
 
-use weir_abi::{Reason, Switches};
+use weir_abi::{Index, Marks, Reason};
 
+pub use self::marked::{NO_PLAN, find_marked_plan};
 use self::shapes::Decision;
 use crate::{
-    bans::may_be_banned,
     counting::count_frame,
     environment::Environment,
     flow_cache::Shape,
@@ -21,7 +22,7 @@ use crate::{
     management::entries_with_port,
     packet::Packet,
     packet_state::PacketState,
-    parse::{is_plain_quic_initial, plain_ipv4, plain_ipv6},
+    parse::{is_plain_quic_initial, plain_ipv4, plain_ipv6, without_tag},
 };
 
 /// Decides about a frame, charges its cost, and counts it. Returns `None` if [`decide`](crate::decide()) has to do
@@ -34,13 +35,27 @@ pub fn decide_fast<E: Environment, F: Frame>(
     environment.with_state(
         #[inline(always)]
         |state| {
-            let generation = environment.generation();
             let frame = frame()?;
-            // Each family gets its own code.
-            if let Some(packet) = plain_ipv4(&frame) {
-                return judge(environment, generation, &frame, &packet, state);
+            let generation = environment.generation();
+            let index = environment.index()?;
+            if index.switches.sampling != state.sampler.interval() {
+                cold_path();
+                return None;
             }
-            judge(environment, generation, &frame, &plain_ipv6(&frame)?, state)
+            // Each family gets its own code.
+            let bytes = frame.length();
+            let frame = without_tag(&frame)?;
+            if let Some(packet) = plain_ipv4(&frame, bytes) {
+                return judge(environment, generation, index, &frame, &packet, state);
+            }
+            judge(
+                environment,
+                generation,
+                index,
+                &frame,
+                &plain_ipv6(&frame, bytes)?,
+                state,
+            )
         },
     )?
 }
@@ -49,28 +64,27 @@ pub fn decide_fast<E: Environment, F: Frame>(
 fn judge<E: Environment>(
     environment: &E,
     generation: u64,
+    index: &Index,
     frame: &impl Frame,
     packet: &Packet,
     state: &mut PacketState,
 ) -> Option<Reason> {
-    let flow = state.flow_of(packet);
-    let plan = state.flows.find(generation, &flow)?;
+    let flow = state.flow_of(packet, generation, index);
+    let position = flow.position();
+    let mut plan = state.flows.find(position, generation, &flow)?;
+    if packet.source.marks(index) != Marks::NONE {
+        cold_path();
+        state.packet.source = packet.source;
+        match environment.find_marked_plan(generation, position, state) {
+            NO_PLAN => return None,
+            position => plan = state.flows.at(position),
+        }
+    }
     if u32::from(packet.source_port) < plan.first_unchecked_port {
         cold_path();
         if u32::from(packet.source_port) < plan.first_source_port
             || (plan.limits_quic && is_plain_quic_initial(frame, packet.source.family))
             || entries_with_port(environment, packet, packet.source_port) != 0
-        {
-            return None;
-        }
-    }
-    let Switches { sampling, ban_maps } = environment.switches();
-    // The switches are one word, so one comparison covers both.
-    if u64::from(ban_maps) << u32::BITS | u64::from(sampling) != u64::from(state.sampler.interval())
-    {
-        cold_path();
-        if sampling != state.sampler.interval()
-            || may_be_banned(environment, ban_maps, &packet.source)
         {
             return None;
         }

@@ -4,14 +4,14 @@ use core::hint::cold_path;
 
 use weir_abi::Reason;
 
-use super::limits::{Aggregate, Keyed};
+use super::limits::{Aggregate, Keyed, Outcome};
 use crate::{
     clock::{ClockReading, MAX_AGE_NS},
-    counting::{count_frame, count_match, size_of_frame},
+    counting::count_frame,
     environment::Environment,
     flow_cache::PlannedLimit,
     packet::Packet,
-    packet_state::{Match, Verdict},
+    packet_state::Verdict,
     prepaid_tokens::PrepaidTokens,
     sampler::Sampler,
 };
@@ -30,8 +30,9 @@ impl<E: Environment> Decision<'_, E> {
     #[inline(always)]
     pub(super) fn keyed(mut self, keyed: &mut PlannedLimit) -> Option<Reason> {
         let mut keyed = Keyed::new(self.environment, keyed, self.packet)?;
-        self.skip_sample()?;
-        if let Some(reading) = self.recent_reading()
+        self.sampler.skip().then_some(())?;
+        if keyed.may_use_recent_reading()
+            && let Some(reading) = self.recent_reading()
             && keyed.charge.is_open_at(reading.wrapping_add(MAX_AGE_NS))
         {
             if keyed.is_slow() {
@@ -56,27 +57,30 @@ impl<E: Environment> Decision<'_, E> {
 
     #[inline(always)]
     pub(super) fn aggregate(mut self, aggregate: &mut PlannedLimit) -> Option<Reason> {
-        let aggregate = Aggregate::new(self.environment, aggregate, self.packet)?;
-        let charge = &aggregate.charge;
-        self.skip_sample()?;
+        let mut aggregate = Aggregate::new(self.environment, aggregate, self.packet)?;
+        self.sampler.skip().then_some(())?;
         if let Some(reading) = self.recent_reading()
             && aggregate.is_prepaid(self.environment, self.prepaid, reading)
-            && charge.is_open_at(reading.wrapping_add(MAX_AGE_NS))
+            && aggregate
+                .charge
+                .is_open_at(reading.wrapping_add(MAX_AGE_NS))
         {
             aggregate.spend(self.prepaid);
-            return Some(self.count(Reason::Admitted, &charge.result(Verdict::Admits)));
+            return Some(self.count(Reason::Admitted, &aggregate.charge.result(Verdict::Admits)));
         }
 
         let now = self.read_clock();
-        if !charge.is_open_at(now) {
+        if !aggregate.charge.is_open_at(now) {
             return self.give_up();
         }
-        match aggregate.admits(self.environment, now) {
+        match aggregate.admits(self.environment, self.packet, now) {
             Some(true) => {
                 aggregate.prepay(self.environment, now, self.prepaid);
-                Some(self.count(Reason::Admitted, &charge.result(Verdict::Admits)))
+                Some(self.count(Reason::Admitted, &aggregate.charge.result(Verdict::Admits)))
             }
-            Some(false) => Some(self.count(Reason::OverLimit, &charge.result(Verdict::Over))),
+            Some(false) => {
+                Some(self.count(Reason::OverLimit, &aggregate.charge.result(Verdict::Over)))
+            }
             None => self.give_up(),
         }
     }
@@ -89,8 +93,9 @@ impl<E: Environment> Decision<'_, E> {
     ) -> Option<Reason> {
         let mut keyed = Keyed::new(self.environment, keyed, self.packet)?;
         let aggregate = Aggregate::new(self.environment, aggregate, self.packet)?;
-        self.skip_sample()?;
-        if let Some(reading) = self.recent_reading()
+        self.sampler.skip().then_some(())?;
+        if keyed.may_use_recent_reading()
+            && let Some(reading) = self.recent_reading()
             && keyed.charge.is_open_at(reading.wrapping_add(MAX_AGE_NS))
             && aggregate
                 .charge
@@ -107,12 +112,12 @@ impl<E: Environment> Decision<'_, E> {
                 return Some(self.count_by_key(&keyed, Verdict::Admits, &aggregate, true));
             }
         }
-        self.charge_both(keyed, &aggregate)
+        self.charge_both(keyed, aggregate)
     }
 
     /// Checks the key, charges the aggregate limit, and then charges the key.
     #[inline(always)]
-    fn charge_both(mut self, mut keyed: Keyed<'_>, aggregate: &Aggregate<'_>) -> Option<Reason> {
+    fn charge_both(mut self, mut keyed: Keyed<'_>, mut aggregate: Aggregate<'_>) -> Option<Reason> {
         let now = self.read_clock();
         if !keyed.charge.is_open_at(now) || !aggregate.charge.is_open_at(now) {
             return self.give_up();
@@ -120,20 +125,17 @@ impl<E: Environment> Decision<'_, E> {
         match keyed.check(self.environment, now, false) {
             Verdict::Admits => {}
             Verdict::Over => {
-                return Some(self.count_by_key(&keyed, Verdict::Over, aggregate, false));
+                return Some(self.count_by_key(&keyed, Verdict::Over, &aggregate, false));
             }
             _ => return self.give_up(),
         }
-        let Some(admits) = aggregate.admits(self.environment, now) else {
+        let Some(admits) = aggregate.admits(self.environment, self.packet, now) else {
             return self.give_up();
         };
         if !admits {
-            count_match(
-                self.environment,
-                &keyed.result(Verdict::Admits),
-                size_of_frame(self.packet),
-                false,
-            );
+            keyed
+                .result(Verdict::Admits)
+                .count(self.environment, self.packet, false);
             return Some(self.count(Reason::OverLimit, &aggregate.charge.result(Verdict::Over)));
         }
 
@@ -142,17 +144,7 @@ impl<E: Environment> Decision<'_, E> {
         if verdict == Verdict::Admits {
             aggregate.prepay(self.environment, now, self.prepaid);
         }
-        Some(self.count_by_key(&keyed, verdict, aggregate, true))
-    }
-
-    /// Counts the packet towards the next event, unless that has to describe it.
-    #[inline(always)]
-    fn skip_sample(&mut self) -> Option<()> {
-        if self.sampler.count() {
-            self.sampler.uncount();
-            return None;
-        }
-        Some(())
+        Some(self.count_by_key(&keyed, verdict, &aggregate, true))
     }
 
     #[inline(always)]
@@ -185,7 +177,7 @@ impl<E: Environment> Decision<'_, E> {
         keyed: &Keyed<'_>,
         verdict: Verdict,
         aggregate: &Aggregate<'_>,
-        charged: bool,
+        is_charged: bool,
     ) -> Reason {
         let reason = match verdict {
             Verdict::Admits => Reason::Admitted,
@@ -193,16 +185,13 @@ impl<E: Environment> Decision<'_, E> {
             Verdict::Contended => Reason::Contended,
             _ => Reason::Internal,
         };
-        count_match(
-            self.environment,
-            &keyed.result(verdict),
-            size_of_frame(self.packet),
-            reason.passes(),
-        );
+        keyed
+            .result(verdict)
+            .count(self.environment, self.packet, reason.passes());
         self.count(
             reason,
-            &Match {
-                charged,
+            &Outcome {
+                is_charged,
                 ..aggregate.charge.result(Verdict::Admits)
             },
         )
@@ -210,13 +199,8 @@ impl<E: Environment> Decision<'_, E> {
 
     /// Counts the packet for its last limit, and in the totals.
     #[inline(always)]
-    fn count(self, reason: Reason, last: &Match) -> Reason {
-        count_match(
-            self.environment,
-            last,
-            size_of_frame(self.packet),
-            reason.passes(),
-        );
+    fn count(self, reason: Reason, last: &Outcome<'_>) -> Reason {
+        last.count(self.environment, self.packet, reason.passes());
         count_frame(self.environment, reason as usize, self.packet);
         reason
     }

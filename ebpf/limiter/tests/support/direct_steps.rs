@@ -15,6 +15,19 @@ macro_rules! direct_steps {
             weir_limiter::charge_ahead(self, rule, now, tokens);
         }
 
+        fn find_marked_plan(
+            &self,
+            generation: u64,
+            first: u32,
+            state: &mut weir_limiter::PacketState,
+        ) -> u32 {
+            weir_limiter::find_marked_plan(self, generation, first, state)
+        }
+
+        fn select_service(&self, generation: u64, state: &mut weir_limiter::PacketState) -> bool {
+            weir_limiter::select_service(self, generation, state).is_some()
+        }
+
         fn find_first_limits(&self, state: &mut weir_limiter::PacketState) -> bool {
             weir_limiter::find_first_limits(self, state)
         }

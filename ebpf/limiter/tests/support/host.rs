@@ -8,19 +8,19 @@ use std::{
 };
 
 use weir_abi::{
-    Ban, BannedClient, Candidate, Event, GroupCounters, HotKey, InstallRequest, InstallStatus,
-    LimitCounters, LimitSlot, ManagementSource, Operation, PolicyRecord, PortRange, Protocol,
-    Reason, Rule, Service, Split, Switches, Totals, maps,
+    Ban, BanMap, BannedClient, Candidate, Event, GroupCounters, HotKey, Index, InstallRequest,
+    InstallStatus, LimitCounters, LimitSlot, ManagementSource, Marks, Operation, PolicyRecord,
+    PortRange, Protocol, Reason, Rule, Service, Split, Switches, TUNNEL_PORTS, Totals, maps,
 };
 use weir_bucket::{
     KnownLine, KnownLineRef, KnownTable, LimitRef, Memory, SharedMemory, install, multiplier,
 };
 use weir_limiter::{
-    Address, Clock, Datagram, DatagramKey, Environment, Packet, PacketState, SPARED_KINDS, Socket,
-    decide, decide_fast, make_plan, parse,
+    Address, Clock, Datagram, DatagramKey, Environment, Family, Packet, PacketState, SPARED_KINDS,
+    Socket, decide, decide_fast, make_plan, parse,
 };
 
-use super::{START, direct_steps::direct_steps, table::Table};
+use super::{START, direct_steps::direct_steps, index::HostIndex, table::Table};
 
 /// Returns a rule for every packet.
 pub fn any() -> Rule {
@@ -95,7 +95,12 @@ pub struct Host<M: Memory = SharedMemory> {
     pub found: Option<u32>,
     pub searches: Cell<u32>,
     pub rules: Vec<Rule>,
+    /// The lists that contain any source but those in `listed`.
     pub source_sets: u64,
+    /// The lists of some sources, by the first word of their address.
+    pub listed: BTreeMap<u32, u64>,
+    /// Marks that every source has in vain.
+    pub needless_marks: u8,
     /// The allow-list's entries, by index into the table of ports.
     pub management_ports: Vec<(u32, u32)>,
     pub management_sources: ManagementSource,
@@ -107,13 +112,14 @@ pub struct Host<M: Memory = SharedMemory> {
     pub makes_plans: bool,
     pub ban_maps: u32,
     pub banned_clients: BTreeMap<BannedClient, Ban>,
-    /// The ban of a prefix that contains every source.
+    /// The ban of a prefix that contains every source, in the tries that `ban_maps` names.
     pub banned_prefix: Option<Ban>,
     pub candidates: RefCell<Vec<Candidate>>,
     known: Vec<AtomicU64>,
     report_budget: UnsafeCell<u64>,
     spared: Vec<UnsafeCell<u64>>,
     datagrams: RefCell<BTreeMap<DatagramKey, Datagram>>,
+    index: HostIndex,
     state: RefCell<Box<PacketState>>,
     slots: Vec<UnsafeCell<LimitSlot>>,
     counters: RefCell<Vec<LimitCounters>>,
@@ -167,6 +173,8 @@ impl<M: Memory> Host<M> {
             searches: Cell::new(0),
             services: parts.map(service).collect(),
             source_sets: 0,
+            listed: BTreeMap::new(),
+            needless_marks: 0,
             management_ports: Vec::new(),
             management_sources: ManagementSource::default(),
             is_connected: false,
@@ -182,6 +190,7 @@ impl<M: Memory> Host<M> {
             report_budget: UnsafeCell::default(),
             spared: (0..SPARED_KINDS).map(|_| UnsafeCell::default()).collect(),
             datagrams: RefCell::default(),
+            index: HostIndex::zeroed(),
             state: RefCell::default(),
             slots: (0..rules.len() + HOT_SLOTS)
                 .map(|_| UnsafeCell::default())
@@ -249,7 +258,7 @@ impl<M: Memory> Host<M> {
     }
 
     fn install_at(&self, slot: u32, request: &mut InstallRequest, now: u64) -> InstallStatus {
-        install(self.limit(slot).unwrap(), request, now)
+        install(self.limit(&slot).unwrap(), request, now)
     }
 
     /// Performs a request for a slot now.
@@ -263,11 +272,58 @@ impl<M: Memory> Host<M> {
     }
 
     pub fn decide_fast(&self, frame: &[u8]) -> Option<Reason> {
+        self.update_index(frame);
         decide_fast(self, || Some(frame))
     }
 
     pub fn decide_generally(&self, frame: &[u8]) -> Reason {
+        self.update_index(frame);
         decide(self, |packet| parse(&frame, packet))
+    }
+
+    /// Writes the entries of the index that a frame needs, from the fields that tests change.
+    fn update_index(&self, frame: &[u8]) {
+        let mut packet = Packet::NONE;
+        parse(&frame, &mut packet);
+        let (source, port) = (packet.source, packet.destination_port);
+        let is_shared = !self.is_named(port) && !self.is_named(u16::MAX);
+        self.index.change(|index| {
+            index.switches = Switches {
+                sampling: self.sampling,
+                ban_maps: self.ban_maps,
+            };
+            index.unlisted_sets[0] = [self.source_sets; 2];
+            index.ports[0][usize::from(port)] = if is_shared { u16::MAX } else { port };
+            let cell = Index::cell_of(source.family == Family::V6, source.words[0]);
+            index.marks[cell] = self.marks_of(&source);
+        });
+    }
+
+    /// Returns true if a rule, the allow-list or a tunnel has a port.
+    fn is_named(&self, port: u16) -> bool {
+        let mut ranges =
+            (self.rules.iter()).flat_map(|rule| &rule.ports[..usize::from(rule.port_ranges)]);
+        ranges.any(|range| (range.first..=range.last).contains(&port))
+            || (self.management_ports.iter()).any(|(index, _)| *index as u16 == port)
+            || TUNNEL_PORTS.contains(&port)
+    }
+
+    fn marks_of(&self, source: &Address) -> Marks {
+        let [word, next, ..] = source.words;
+        let client = BannedClient {
+            bits: [word, next],
+            family: source.family as u32,
+        };
+        // A key's prefix has no bits that its sources lack.
+        let is_hot = self.hot.keys().any(|key| key.source[0] & !word == 0);
+        let marks = [
+            (Marks::listed(0), self.listed.contains_key(&word)),
+            (Marks::BANNED_CLIENT, self.may_be_banned(&client)),
+            (Marks::BANNED_PREFIX, self.banned_prefix(source).is_some()),
+            (Marks::HOT_KEY, is_hot),
+        ];
+        let marks = marks.into_iter().filter(|(_, has)| *has);
+        Marks(marks.fold(self.needless_marks, |bits, (mark, _)| bits | mark.0))
     }
 
     /// Decides about a frame on another CPU, with that CPU's state.
@@ -387,8 +443,14 @@ impl<M: Memory> Environment for Host<M> {
         self.banned_clients.get(client)
     }
 
-    fn banned_prefix(&self, _: &Address) -> Option<&Ban> {
-        self.banned_prefix.as_ref()
+    fn banned_prefix(&self, source: &Address) -> Option<&Ban> {
+        let map = match source.family {
+            Family::V4 => BanMap::Prefixes4,
+            Family::V6 => BanMap::Prefixes6,
+        };
+        self.banned_prefix
+            .as_ref()
+            .filter(|_| self.ban_maps & map as u32 != 0)
     }
 
     fn datagram(&self, key: &DatagramKey) -> Option<Datagram> {
@@ -408,8 +470,11 @@ impl<M: Memory> Environment for Host<M> {
         self.services.get(number as usize)
     }
 
-    fn source_sets(&self, _: u32, _: &Address) -> u64 {
-        self.source_sets
+    fn source_sets(&self, _: u32, source: &Address) -> u64 {
+        *self
+            .listed
+            .get(&source.words[0])
+            .unwrap_or(&self.source_sets)
     }
 
     fn rule_at(&self, index: &u32) -> Option<&Rule> {
@@ -437,8 +502,8 @@ impl<M: Memory> Environment for Host<M> {
 
     fn count_group(&self, _: u32, _: impl FnOnce(&mut GroupCounters)) {}
 
-    fn limit(&self, slot: u32) -> Option<LimitRef<'_, M>> {
-        let slot = NonNull::new(self.slots.get(slot as usize)?.get())?;
+    fn limit(&self, slot: &u32) -> Option<LimitRef<'_, M>> {
+        let slot = NonNull::new(self.slots.get(*slot as usize)?.get())?;
         // SAFETY: it lives as long as `self`, which never grows, and only accessed through `LimitRef`.
         Some(unsafe { LimitRef::new(slot) })
     }
@@ -460,11 +525,8 @@ impl<M: Memory> Environment for Host<M> {
         self.hot.get(key).copied()
     }
 
-    fn switches(&self) -> Switches {
-        Switches {
-            sampling: self.sampling,
-            ban_maps: self.ban_maps,
-        }
+    fn index(&self) -> Option<&Index> {
+        Some(self.index.get())
     }
 
     fn emit(&self, event: &Event) -> bool {
@@ -476,8 +538,8 @@ impl<M: Memory> Environment for Host<M> {
         has_room
     }
 
-    fn count_limit(&self, slot: u32, count: impl FnOnce(&mut LimitCounters)) {
-        count(&mut self.counters.borrow_mut()[slot as usize]);
+    fn count_limit(&self, slot: &u32, count: impl FnOnce(&mut LimitCounters)) {
+        count(&mut self.counters.borrow_mut()[*slot as usize]);
     }
 
     fn count_total(&self, count: impl FnOnce(&mut Totals)) {

@@ -8,6 +8,7 @@ pub mod corpus;
 mod direct_steps;
 pub mod frames;
 pub mod host;
+mod index;
 
 pub use bucket::{START, keys, limit, random::Random, table};
 pub use frames::{from4, ipv4, ipv6, tcp, udp};

@@ -10,9 +10,9 @@ use std::{
 
 use weir_abi::{
     Ban, BannedClient, Candidate, Connection, ConnectionKey, Cost, Event, GroupCounters,
-    HotKey as Entry, InstallRequest, InstallStatus, KeyLine, LimitCounters, LimitSlot,
-    ManagementSource, OnExpiry, Operation, PolicyRecord, PortRange, Protocol, Reason, Rule,
-    Service, Split, Switches, Totals, maps,
+    HotKey as Entry, Index, InstallRequest, InstallStatus, KeyLine, LimitCounters, LimitSlot,
+    ManagementSource, Marks, OnExpiry, Operation, PolicyRecord, PortRange, Protocol, Reason, Rule,
+    Service, Split, Totals, maps,
 };
 use weir_bucket::{KnownLineRef, LimitRef, SharedMemory, multiplier};
 use weir_limiter::{
@@ -26,7 +26,7 @@ use weir_model::{
     prefix::Prefix,
 };
 
-use super::{direct_steps::direct_steps, table::Table};
+use super::{direct_steps::direct_steps, index::HostIndex, table::Table};
 
 pub struct HostKernel {
     pub now: u64,
@@ -45,6 +45,7 @@ pub struct HostKernel {
     pub events: RefCell<Vec<Event>>,
     spared: Vec<UnsafeCell<u64>>,
     datagrams: RefCell<BTreeMap<DatagramKey, Datagram>>,
+    index: HostIndex,
     state: RefCell<PacketState>,
 }
 
@@ -81,8 +82,11 @@ impl HostKernel {
             events: RefCell::default(),
             spared: (0..SPARED_KINDS).map(|_| UnsafeCell::default()).collect(),
             datagrams: RefCell::default(),
+            index: HostIndex::zeroed(),
             state: RefCell::default(),
         };
+        // The kernel must come to the same results with fewer marks.
+        host.index.change(|index| index.marks.fill(Marks(u8::MAX)));
         for slot in 0..host.policy.limits.len() {
             let request = host.request(slot, Operation::Create);
             host.run(slot, request);
@@ -95,6 +99,8 @@ impl HostKernel {
     }
 
     pub fn reason(&self, frame: &[u8]) -> Reason {
+        self.index
+            .change(|index| index.switches.sampling = self.sampling);
         decide(self, |packet| parse(&frame, packet))
     }
 
@@ -360,11 +366,8 @@ impl Environment for HostKernel {
         Some(hot.find(|(entry, _)| entry == key)?.1 as u32)
     }
 
-    fn switches(&self) -> Switches {
-        Switches {
-            sampling: self.sampling,
-            ban_maps: 0,
-        }
+    fn index(&self) -> Option<&Index> {
+        Some(self.index.get())
     }
 
     fn may_be_banned(&self, _: &BannedClient) -> bool {
@@ -492,16 +495,16 @@ impl Environment for HostKernel {
 
     fn count_group(&self, _: u32, _: impl FnOnce(&mut GroupCounters)) {}
 
-    fn limit(&self, slot: u32) -> Option<LimitRef<'_, SharedMemory>> {
-        Some(self.slot(slot as usize))
+    fn limit(&self, slot: &u32) -> Option<LimitRef<'_, SharedMemory>> {
+        Some(self.slot(*slot as usize))
     }
 
     fn with_state<R>(&self, act: impl FnOnce(&mut PacketState) -> R) -> Option<R> {
         Some(act(&mut self.state.borrow_mut()))
     }
 
-    fn count_limit(&self, slot: u32, count: impl FnOnce(&mut LimitCounters)) {
-        count(&mut self.counters.borrow_mut()[slot as usize]);
+    fn count_limit(&self, slot: &u32, count: impl FnOnce(&mut LimitCounters)) {
+        count(&mut self.counters.borrow_mut()[*slot as usize]);
     }
 
     fn count_total(&self, count: impl FnOnce(&mut Totals)) {

@@ -9,6 +9,8 @@ pub mod arms;
 mod direct_steps;
 pub mod frames;
 pub mod host;
+#[path = "../../../limiter/tests/support/index.rs"]
+mod index;
 pub mod peer;
 #[allow(dead_code, reason = "the tests of `weir-bucket` use the rest")]
 #[path = "../../../../bucket/tests/support/table.rs"]

@@ -96,7 +96,7 @@ impl Frame for LinearFrame {
 
     #[inline(always)]
     fn with_at_least(&self, bytes: usize) -> Option<Self> {
-        (self.data + bytes <= self.data_end).then_some(Self {
+        (bytes <= self.checked || self.data + bytes <= self.data_end).then_some(Self {
             checked: bytes,
             ..*self
         })

@@ -37,6 +37,26 @@ pub(crate) extern "C" fn weir_look_up_source() -> u32 {
 
 #[unsafe(no_mangle)]
 #[inline(never)]
+pub(crate) extern "C" fn weir_find_marked_plan(generation: u64, position: u32) -> u32 {
+    WITHOUT_CONTEXT
+        .with_state(|state| {
+            weir_limiter::find_marked_plan(&WITHOUT_CONTEXT, generation, position, state)
+        })
+        .unwrap_or(weir_limiter::NO_PLAN)
+}
+
+#[unsafe(no_mangle)]
+#[inline(never)]
+pub(crate) extern "C" fn weir_select_service(generation: u64) -> u32 {
+    with_state(|state| {
+        weir_limiter::select_service(&WITHOUT_CONTEXT, generation, state)
+            .is_some()
+            .into()
+    })
+}
+
+#[unsafe(no_mangle)]
+#[inline(never)]
 pub(crate) extern "C" fn weir_make_plan(generation: u64) -> u32 {
     with_state(|state| {
         weir_limiter::make_plan(&WITHOUT_CONTEXT, generation, state);

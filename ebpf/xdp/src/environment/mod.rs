@@ -4,7 +4,7 @@ pub(crate) mod global;
 
 use core::{
     ffi::c_void,
-    hint::black_box,
+    hint::{black_box, cold_path},
     ptr::{self, NonNull},
 };
 
@@ -13,8 +13,8 @@ use aya_ebpf::{
     helpers::generated::{bpf_jiffies64, bpf_ktime_get_boot_ns, bpf_loop, bpf_map_lookup_elem},
 };
 use weir_abi::{
-    Ban, BannedClient, Candidate, Connection, ConnectionKey, Event, GroupCounters, HotKey, KeyLine,
-    LimitCounters, ManagementSource, PolicyRecord, Rule, Service, Split, Switches, Totals,
+    Ban, BannedClient, Candidate, Connection, ConnectionKey, Event, GroupCounters, HotKey, Index,
+    KeyLine, LimitCounters, ManagementSource, PolicyRecord, Rule, Service, Split, Totals,
     maps::{SIDE_BITS, UNITS_PER_LINE, sided},
 };
 use weir_bucket::{KeyTable, KnownLineRef, LimitRef, Memory as _};
@@ -68,6 +68,7 @@ impl<C> Clock for Surroundings<C> {
     #[inline(always)]
     fn coarse_clock(&self) -> u64 {
         if maps::TEST_CLOCK_SWITCH.load() != 0 {
+            cold_path();
             return now() >> TEST_COARSE_CLOCK_BITS;
         }
         // The kernel's tick. The verifier replaces this call by a single load.
@@ -93,6 +94,12 @@ impl<C: Context> Environment for Surroundings<C> {
     }
 
     #[inline(always)]
+    fn index(&self) -> Option<&Index> {
+        // SAFETY: an array's values live as long as the program.
+        unsafe { look_up(&maps::INDEX, &FIRST).map(|index| &*index) }
+    }
+
+    #[inline(always)]
     fn management_port(&self, index: u32) -> u32 {
         maps::MANAGEMENT_PORTS.get(index).copied().unwrap_or(0)
     }
@@ -110,12 +117,6 @@ impl<C: Context> Environment for Surroundings<C> {
         }
         .copied()
         .unwrap_or_default()
-    }
-
-    #[inline(always)]
-    fn switches(&self) -> Switches {
-        // SAFETY: the map's one value.
-        look_up(&maps::SWITCHES, &FIRST).map_or_else(Switches::default, |value| unsafe { *value })
     }
 
     #[inline(always)]
@@ -229,7 +230,7 @@ impl<C: Context> Environment for Surroundings<C> {
     }
 
     #[inline(always)]
-    fn limit(&self, slot: u32) -> Option<LimitRef<'_, KernelMemory>> {
+    fn limit(&self, slot: &u32) -> Option<LimitRef<'_, KernelMemory>> {
         limit(slot)
     }
 
@@ -311,6 +312,18 @@ impl<C: Context> Environment for Surroundings<C> {
     }
 
     #[inline(always)]
+    fn find_marked_plan(&self, generation: u64, position: u32, state: &mut PacketState) -> u32 {
+        black_box(ptr::from_mut(state));
+        global::weir_find_marked_plan(generation, position)
+    }
+
+    #[inline(always)]
+    fn select_service(&self, generation: u64, state: &mut PacketState) -> bool {
+        black_box(ptr::from_mut(state));
+        global::weir_select_service(generation) != 0
+    }
+
+    #[inline(always)]
     fn make_plan(&self, generation: u64, state: &mut PacketState) {
         black_box(ptr::from_mut(state));
         global::weir_make_plan(generation);
@@ -350,7 +363,7 @@ impl<C: Context> Environment for Surroundings<C> {
     }
 
     #[inline(always)]
-    fn count_limit(&self, slot: u32, count: impl FnOnce(&mut LimitCounters)) {
+    fn count_limit(&self, slot: &u32, count: impl FnOnce(&mut LimitCounters)) {
         counters::update(&maps::COUNTERS, &maps::MORE_COUNTERS, slot, count);
     }
 
@@ -359,7 +372,7 @@ impl<C: Context> Environment for Surroundings<C> {
         counters::update(
             &maps::GROUP_COUNTERS,
             &maps::MORE_GROUP_COUNTERS,
-            index,
+            &index,
             count,
         );
     }
@@ -388,7 +401,7 @@ fn look_up<T>(array: &impl ArrayOf<T>, index: &u32) -> Option<*mut T> {
         )
     };
     if value.is_null() {
-        core::hint::cold_path();
+        cold_path();
         return None;
     }
     Some(value.cast())
@@ -400,8 +413,8 @@ impl<T, const N: usize, const F: usize> ArrayOf<T> for PerCpuArray<T, N, F> {}
 
 /// Returns the state of a limit.
 #[inline(always)]
-pub(crate) fn limit<'a>(slot: u32) -> Option<LimitRef<'a, KernelMemory>> {
-    let slot = NonNull::new(maps::LIMITS.get_ptr_mut(slot)?)?;
+pub(crate) fn limit<'a>(slot: &u32) -> Option<LimitRef<'a, KernelMemory>> {
+    let slot = NonNull::new(look_up(&maps::LIMITS, slot)?)?;
     // SAFETY: an array's values live as long as the program that uses it.
     Some(unsafe { LimitRef::new(slot) })
 }
@@ -410,6 +423,7 @@ pub(crate) fn limit<'a>(slot: u32) -> Option<LimitRef<'a, KernelMemory>> {
 #[inline(always)]
 pub(crate) fn now() -> u64 {
     if maps::TEST_CLOCK_SWITCH.load() != 0 {
+        cold_path();
         return match maps::TEST_CLOCK.get_ptr(0) {
             // SAFETY: the map's one value; volatile, for user space writes it at any time.
             Some(word) => unsafe { word.read_volatile() },

@@ -120,7 +120,7 @@ impl Observation {
     fn adapt(&mut self, dataplane: &mut Dataplane) -> Result<(), DataplaneError> {
         let next = self.sampling.next(packets_of_limits(&dataplane.totals()?));
         if next.one_in() != self.sampling.one_in() {
-            dataplane.set_sampling(next.one_in())?;
+            dataplane.set_sampling(next.one_in());
         }
         self.sampling = next;
         Ok(())
@@ -128,8 +128,7 @@ impl Observation {
 
     /// Stops sampling: without a reader, samples would fill the ring buffer and be counted as lost.
     pub(super) fn stop(&mut self, dataplane: &mut Dataplane) {
-        let stopped = dataplane.set_sampling(0);
-        self.sampling_failures.note(stopped);
+        dataplane.set_sampling(0);
         self.sampling = Sampling::default();
     }
 

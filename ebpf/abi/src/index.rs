@@ -1,0 +1,122 @@
+//! The tables that every packet reads. They reduce its port and its source to what the host can tell apart, and are small
+//! enough for the CPU's cache.
+
+use core::ops::Range;
+
+use crate::{Switches, maps::PORTS};
+
+/// UDP ports of tunnels: L2TP, GTP-U, IPsec, VXLAN and its extension, GUE, Geneve, MPLS, and
+/// Linux's original port for VXLAN.
+pub const TUNNEL_PORTS: [u16; 9] = [
+    1_701, 2_152, 4_500, 4_789, 4_790, 6_080, 6_081, 6_635, 8_472,
+];
+
+/// Log2 of the number of cells for each address family.
+const CELL_BITS: u32 = 19;
+
+/// The value of [`crate::maps::INDEX`].
+#[repr(C)]
+#[derive(Clone, Copy)]
+pub struct Index {
+    /// The settings that change without a new policy. They are here to save each packet a lookup.
+    pub switches: Switches,
+    /// The [`Marks`] of sources, by [cell](Self::cell_of). Few sources have any, and only those need a search in the
+    /// maps of lists, bans and hot keys. 10,000 narrow prefixes mark one cell in 53.
+    pub marks: [Marks; Self::CELLS],
+    /// By side and destination port, the port that represents it: every rule has both of them or neither. The
+    /// [`TUNNEL_PORTS`] and the ports of the allow-list represent themselves. Before the first policy, 0 represents all others.
+    pub ports: [[u16; PORTS]; 2],
+    /// By side, the source lists that contain a source without [`Marks::listed`], for IPv4 and for IPv6.
+    pub unlisted_sets: [[u64; 2]; 2],
+}
+
+impl Index {
+    /// Number of cells. A cell is a /19 of IPv4, or the /32s of IPv6 with one hash.
+    pub const CELLS: usize = 2 << CELL_BITS;
+
+    /// Returns the cell of an address. `first_word` has its first four bytes, in memory order.
+    #[inline(always)]
+    #[must_use]
+    pub const fn cell_of(is_v6: bool, first_word: u32) -> usize {
+        let word = u32::from_be(first_word) as usize;
+        if is_v6 {
+            // The highest bits of IPv6 hardly vary. They permute the others, so a prefix still has consecutive cells.
+            1 << CELL_BITS | (word ^ word >> CELL_BITS) & ((1 << CELL_BITS) - 1)
+        } else {
+            word >> (u32::BITS - CELL_BITS)
+        }
+    }
+
+    /// Returns the cells of all addresses in a prefix.
+    #[must_use]
+    pub fn cells_of(is_v6: bool, first_word: u32, length: u8) -> Range<usize> {
+        let cell_length = if is_v6 { u32::BITS } else { CELL_BITS };
+        let count = 1 << cell_length.saturating_sub(length.into()).min(CELL_BITS);
+        let first = Self::cell_of(is_v6, first_word) & !(count - 1);
+        first..first + count
+    }
+}
+
+/// The maps that may have an entry for a source, one bit each.
+#[repr(transparent)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Marks(pub u8);
+
+impl Marks {
+    /// No map has an entry.
+    pub const NONE: Self = Self(0);
+    /// [`crate::maps::BANNED_CLIENTS`].
+    pub const BANNED_CLIENT: Self = Self(1 << 2);
+    /// [`crate::maps::BANNED_PREFIXES4`] or [`crate::maps::BANNED_PREFIXES6`].
+    pub const BANNED_PREFIX: Self = Self(1 << 3);
+    /// [`crate::maps::HOT`].
+    pub const HOT_KEY: Self = Self(1 << 4);
+
+    /// Returns the mark for a prefix other than `/0` in [`crate::maps::SOURCES4`] or [`crate::maps::SOURCES6`].
+    #[inline(always)]
+    #[must_use]
+    pub const fn listed(side: u32) -> Self {
+        Self(1 << (side & 1))
+    }
+
+    /// Returns true if a mark is among them.
+    #[inline(always)]
+    #[must_use]
+    pub const fn has(self, mark: Self) -> bool {
+        self.0 & mark.0 != 0
+    }
+}
+
+const _: () = assert!(size_of::<Index>() == 8 + Index::CELLS + 4 * PORTS + 32);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_prefix_has_the_cell_of_each_of_its_addresses() {
+        let mut random = 1_u32;
+        let mut next = || {
+            random = random.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
+            random.rotate_left(11)
+        };
+        for (is_v6, length) in (0..=64).flat_map(|length| [(true, length), (false, length / 2)]) {
+            for _ in 0..100 {
+                let host_bits = u32::MAX.unbounded_shr(length.into());
+                let network = next() & !host_bits;
+                let cells = Index::cells_of(is_v6, network.to_be(), length);
+                let cell = Index::cell_of(is_v6, (network | next() & host_bits).to_be());
+                assert!(cells.contains(&cell), "{is_v6} {network:x}/{length}");
+                assert_eq!(cells.start >> CELL_BITS, usize::from(is_v6));
+                assert_eq!((cells.end - 1) >> CELL_BITS, usize::from(is_v6));
+            }
+        }
+    }
+
+    #[test]
+    fn a_narrow_prefix_has_one_cell() {
+        let cells = [(false, 24), (false, 16), (true, 48), (true, 29)]
+            .map(|(is_v6, length)| Index::cells_of(is_v6, 0, length).len());
+        assert_eq!(cells, [1, 8, 1, 8]);
+    }
+}
