@@ -1,7 +1,7 @@
 //! The tables that every packet reads. They reduce its port and its source to what the host can tell apart, and are small
 //! enough for the CPU's cache.
 
-use core::ops::Range;
+use core::{ops::Range, ptr};
 
 use crate::{Switches, maps::PORTS};
 
@@ -23,27 +23,30 @@ pub struct Index {
     /// The [`Marks`] of sources, by [cell](Self::cell_of). Few sources have any, and only those need a search in the
     /// maps of lists, bans and hot keys. 10,000 narrow prefixes mark one cell in 53.
     pub marks: [Marks; Self::CELLS],
-    /// By side and destination port, the port that represents it: every rule has both of them or neither. The
-    /// [`TUNNEL_PORTS`] and the ports of the allow-list represent themselves. Before the first policy, 0 represents all others.
+    /// By side and destination port in memory order, the port that represents it: every rule has both of them or neither.
+    /// The [`TUNNEL_PORTS`] and the ports of the allow-list represent themselves. Before the first policy, 0 represents all others.
     pub ports: [[u16; PORTS]; 2],
     /// By side, the source lists that contain a source without [`Marks::listed`], for IPv4 and for IPv6.
     pub unlisted_sets: [[u64; 2]; 2],
 }
 
 impl Index {
-    /// Number of cells. A cell is a /19 of IPv4, or the /32s of IPv6 with one hash.
+    /// Number of cells. A cell is a /19 of IPv4, or the /32s of IPv6 that end in the same 19 bits.
     pub const CELLS: usize = 2 << CELL_BITS;
 
     /// Returns the cell of an address. `first_word` has its first four bytes, in memory order.
     #[inline(always)]
     #[must_use]
-    pub const fn cell_of(is_v6: bool, first_word: u32) -> usize {
-        let word = u32::from_be(first_word) as usize;
+    pub fn cell_of(is_v6: bool, first_word: u32) -> usize {
+        let bits = u64::from(u32::from_be(first_word)) << u32::BITS;
+        // SAFETY: a reference is valid. The verifier of Linux 6.1 knows no bound for a number whose bytes were swapped,
+        // so the compiler must not move the following steps before the swap.
+        let bits = unsafe { ptr::read_volatile(&raw const bits) };
         if is_v6 {
-            // The highest bits of IPv6 hardly vary. They permute the others, so a prefix still has consecutive cells.
-            1 << CELL_BITS | (word ^ word >> CELL_BITS) & ((1 << CELL_BITS) - 1)
+            // The highest bits of IPv6 hardly vary.
+            (1 << CELL_BITS) + (bits >> u32::BITS) as usize % (1 << CELL_BITS)
         } else {
-            word >> (u32::BITS - CELL_BITS)
+            (bits >> (u64::BITS - CELL_BITS)) as usize
         }
     }
 

@@ -148,7 +148,7 @@ impl Plan {
             return own;
         }
         // The lowest bit keeps the other plan from replacing this one, which leads to it.
-        own ^ (position_of((sets >> u32::BITS ^ sets) as u32) | 1)
+        own.wrapping_add(position_of((sets >> u32::BITS ^ sets) as u32) | 1) % ENTRIES as u32
     }
 }
 

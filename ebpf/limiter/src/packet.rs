@@ -49,7 +49,7 @@ impl Address {
 
     /// Returns its marks as a source.
     #[inline(always)]
-    pub(crate) const fn marks(&self, index: &Index) -> Marks {
+    pub(crate) fn marks(&self, index: &Index) -> Marks {
         index.marks[Index::cell_of(matches!(self.family, Family::V6), self.words[0])]
     }
 }

@@ -40,6 +40,9 @@ pub struct PacketState {
     pub(crate) passes: bool,
     /// True while the limits of a banned packet are collected for its sample; false between packets.
     pub(crate) is_banned: VolatileCell<bool>,
+    /// The destination port in memory order. The verifier of Linux 6.1 knows no bound for a number whose bytes were
+    /// swapped, until it is read from here.
+    pub(crate) port: VolatileCell<u16>,
     /// The result of the buckets: a [`Reason`](weir_abi::Reason).
     pub(crate) verdict: VolatileCell<u32>,
     /// Time of the decision.
@@ -197,6 +200,7 @@ impl Default for PacketState {
             lacks_rule: false,
             passes: false,
             is_banned: VolatileCell::default(),
+            port: VolatileCell::default(),
             verdict: VolatileCell::default(),
             clock: ClockReading::default(),
             progress: VolatileCell::default(),
@@ -216,14 +220,21 @@ impl Default for PacketState {
 }
 
 impl PacketState {
-    /// Returns the flow of a TCP or UDP packet. If the cache of services is of an earlier policy, then so are all plans.
+    /// Returns the flow of a TCP or UDP packet. `port` is its destination port in memory order. If the cache of services is
+    /// of an earlier policy, then so are all plans.
     #[inline(always)]
-    pub(crate) fn flow_of(&self, packet: &Packet, generation: u64, index: &Index) -> Flow {
+    pub(crate) fn flow_of(
+        &self,
+        packet: &Packet,
+        port: u16,
+        generation: u64,
+        index: &Index,
+    ) -> Flow {
         let mask = self.service_cache.mask(packet.destination.family);
         Flow::of(
             packet,
             mask,
-            index.ports[side(generation) as usize][usize::from(packet.destination_port)],
+            index.ports[side(generation) as usize][usize::from(port)],
         )
     }
 

@@ -39,6 +39,8 @@ impl IndexMap {
     /// Writes the tables of a policy on its side, which no packet uses yet.
     pub(crate) fn write_policy(&self, side: u32, tables: &Tables, management: &BTreeSet<u16>) {
         let ports = representatives(tables.rules.iter().map(|(.., rule)| rule), management);
+        let positions = (0..=u16::MAX).map(|position| ports[usize::from(u16::from_be(position))]);
+        let ports: Vec<u16> = positions.collect();
         for (word, ports) in self.ports(side).iter().zip(ports.as_chunks().0) {
             word.store(word_of(*ports), Relaxed);
         }
@@ -67,9 +69,10 @@ impl IndexMap {
     /// Makes these ports and those of tunnels represent themselves in the policy on one side, which packets may be using.
     pub(crate) fn separate_ports(&self, side: u32, ports: &BTreeSet<u16>) {
         for &port in ports.iter().chain(&TUNNEL_PORTS) {
-            let word = &self.ports(side)[usize::from(port) / PORTS_PER_WORD];
+            let position = usize::from(port.to_be());
+            let word = &self.ports(side)[position / PORTS_PER_WORD];
             let [mut mask, mut own] = [[0; PORTS_PER_WORD]; 2];
-            let place = usize::from(port) % PORTS_PER_WORD;
+            let place = position % PORTS_PER_WORD;
             (mask[place], own[place]) = (u16::MAX, port);
             word.store(word.load(Relaxed) & !word_of(mask) | word_of(own), Relaxed);
         }

@@ -17,7 +17,14 @@ pub(crate) fn shape(name: &str, sizes: Sizes) -> (u32, u32, u32) {
     let all_slots = slots + maps::HOT_SLOTS;
     let (key, value, entries) = match name {
         maps::LIMITS => (index, size_of::<LimitSlot>(), all_slots),
-        maps::COUNTERS | maps::INHERITED_COUNTERS => (index, size_of::<LimitCounters>(), all_slots),
+        maps::COUNTERS => (index, size_of::<LimitCounters>(), all_slots),
+        // One policy inherits, which has at most half of the slots, and its hot keys. The kernel doubles the table of a hash
+        // map just above a power of two.
+        maps::INHERITED_COUNTERS => (
+            index,
+            size_of::<LimitCounters>(),
+            slots.max(2 * maps::HOT_SLOTS),
+        ),
         maps::MORE_COUNTERS => (size_of::<CounterKey>(), size_of::<LimitCounters>(), 1),
         maps::MORE_GROUP_COUNTERS => (size_of::<CounterKey>(), size_of::<GroupCounters>(), 1),
         maps::OWN_CONNECTIONS => (

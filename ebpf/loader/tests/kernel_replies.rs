@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use weir_loader::{Dataplane, LoadOptions, ManagementEntry};
 use weir_model::{Nanos, PolicyVersion, ban::banned_prefix, policy::PortRange};
 
-use crate::kernel_support::{TestHost, frames, ip};
+use crate::kernel_support::{TestHost, frames, ip, wait_for};
 
 const SYN: u8 = 0x02;
 const ACK: u8 = 0x10;
@@ -42,6 +42,13 @@ fn with_limits(
         for [own, peer] in HOSTS {
             for address in [own, peer] {
                 ip(&["address", "add", address, "dev", "lo", "nodad"]);
+                // The kernel adds the route of an IPv6 address later, in a thread of its own.
+                wait_for("a route", || {
+                    let socket = UdpSocket::bind((address.parse::<IpAddr>().unwrap(), 0));
+                    socket
+                        .and_then(|socket| socket.connect(socket.local_addr()?))
+                        .is_ok()
+                });
             }
             test(&mut dataplane, own.parse().unwrap(), peer.parse().unwrap());
         }

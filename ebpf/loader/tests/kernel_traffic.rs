@@ -3,8 +3,12 @@
 
 use std::{net::IpAddr, time::Duration};
 
+use nix::{
+    sched::{CpuSet, sched_getcpu, sched_setaffinity},
+    unistd::Pid,
+};
 use weir_abi::Reason;
-use weir_loader::{GrantRequest, InstallOutcome, LoadError, ManagementEntry};
+use weir_loader::{Dataplane, GrantRequest, InstallOutcome, LoadError, ManagementEntry};
 use weir_model::{Amount, LimitId, Nanos, PolicyVersion, Scale, policy::PortRange};
 
 use crate::kernel_support::{
@@ -100,6 +104,42 @@ fn another_allow_list_replaces_the_whole_earlier_one() {
         let counted = || dataplane.counters().unwrap();
         wait_for("15 packets", || counted().totals.received.packets == 15);
         assert_eq!(counted().of(Reason::Management).packets, 1);
+    });
+}
+
+/// Guarantee 11.
+#[test]
+fn a_new_port_of_the_allow_list_passes_although_its_flow_has_a_plan() {
+    TestHost::run(|host| {
+        // Plans belong to a CPU.
+        let mut cpus = CpuSet::new();
+        cpus.set(sched_getcpu().unwrap()).unwrap();
+        sched_setaffinity(Pid::from_raw(0), &cpus).unwrap();
+        let passes = |dataplane: &Dataplane, port| {
+            let [source, destination] =
+                ["203.0.113.1", "198.18.0.2"].map(|text| text.parse().unwrap());
+            let frame = frames::tcp(source, destination, (40_000, port));
+            [(); 3].map(|()| dataplane.run_frame(&frame).unwrap())
+        };
+        let mut options = host.options(&[]);
+        let mut dataplane = host.load(&options).unwrap();
+        let nothing = policy([limit("without-a-grant")]);
+        dataplane.activate(&nothing, PolicyVersion(1)).unwrap();
+        // The first port represents the second one in that policy.
+        for port in [u16::MAX, 51_820] {
+            assert_eq!(passes(&dataplane, port), [false; 3]);
+            drop(dataplane);
+            options.management = vec![ManagementEntry {
+                ports: vec![PortRange {
+                    first: port,
+                    last: port,
+                }],
+                ..ManagementEntry::default()
+            }];
+            dataplane = host.load(&options).unwrap();
+            assert_eq!(passes(&dataplane, 443), [false; 3]);
+            assert_eq!(passes(&dataplane, port), [true; 3]);
+        }
     });
 }
 

@@ -61,8 +61,7 @@ pub(crate) static EVENTS: RingBuf<(), { EVENT_RING_BYTES }> = RingBuf::new();
 pub(crate) static TOTALS: PerCpuArray<Totals, 1> = PerCpuArray::new();
 /// Used by user space only, like the next one.
 #[btf_map]
-static INHERITED_COUNTERS: HashMap<u32, LimitCounters, { DEFAULT_SLOTS + HOT_SLOTS }, SPARSE> =
-    HashMap::new();
+static INHERITED_COUNTERS: HashMap<u32, LimitCounters, DEFAULT_SLOTS, SPARSE> = HashMap::new();
 #[btf_map]
 static INHERITED_TOTALS: Array<Totals, 1> = Array::new();
 /// Each CPU's working state for its current packet.
