@@ -46,6 +46,7 @@ impl KeyLine {
 const _: () = {
     assert!(size_of::<KeyLine>() == 64);
     assert!(1 + KeyLine::TAG_BITS + KeyLine::TIME_BITS == u64::BITS);
+    assert!(KeyLine::TIME_BITS.is_multiple_of(u8::BITS));
     assert!(KeyLine::MAX_DEBT_BITS < KeyLine::TIME_BITS);
 };
 

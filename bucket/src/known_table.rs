@@ -248,6 +248,18 @@ impl KnownEntry {
         Allowance((self.0 >> TIME_BITS & VALUE_MASK) as u8)
     }
 
+    /// Returns the entry after the charge of a packet; `None` if the packet does not fit into the allowance.
+    #[inline(always)]
+    #[must_use]
+    pub fn after(self, tokens: u32, packet_bits: u8, now_ns: u64) -> Option<Self> {
+        let allowance = self.allowance();
+        let now = now_ns >> UNIT_BITS;
+        let burst = allowance.burst(packet_bits);
+        let debt = time_left(self.0, now, burst) + allowance.time_of(tokens).min(burst);
+        let fits = allowance != Allowance::SUSPENDED && debt <= burst;
+        fits.then(|| Self(word(self.tag(), u64::from(allowance.0), now + debt)))
+    }
+
     /// Returns the time since its bucket became full, which is negative while it has a debt. The result is
     /// right within 2.4 hours.
     #[must_use]
@@ -314,16 +326,11 @@ impl<M: Memory> KnownLineRef<'_, M> {
         let Some((index, entry)) = self.find(tag) else {
             return false;
         };
-        let allowance = entry.allowance();
-        let now = now_ns >> UNIT_BITS;
-        let burst = allowance.burst(packet_bits);
-        let debt = time_left(entry.0, now, burst) + allowance.time_of(tokens).min(burst);
-        if allowance == Allowance::SUSPENDED || debt > burst {
+        let Some(charged) = entry.after(tokens, packet_bits, now_ns) else {
             return false;
-        }
-        let charged = word(tag, u64::from(allowance.0), now + debt);
+        };
         // SAFETY: `new` promises valid memory.
-        unsafe { M::compare_exchange(self.source(index), entry.0, charged) };
+        unsafe { M::compare_exchange(self.source(index), entry.0, charged.0) };
         true
     }
 

@@ -154,7 +154,7 @@ impl<M: Memory> LimitRef<'_, M> {
         (lasts && self.sequence() == sequence).then_some(entitlement)
     }
 
-    /// Returns a number that grows with each change of the grant or of the reserve.
+    /// Returns a number that grows with each change of the grant or of the reserve, while a limit owns the slot.
     #[inline(always)]
     #[must_use]
     pub fn version(self) -> u64 {

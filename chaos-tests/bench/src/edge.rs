@@ -53,9 +53,9 @@ const fn setting(traffic: Traffic) -> (u32, Verdict) {
 /// Returns the most instructions that a packet may execute. They leave up to a tenth for other versions of the compiler.
 const fn max_instructions(traffic: Traffic) -> f64 {
     match traffic {
-        Traffic::Calm => 570.0,
-        Traffic::RandomSources => 490.0,
-        Traffic::RandomPorts => 163.0,
+        Traffic::Calm => 550.0,
+        Traffic::RandomSources => 450.0,
+        Traffic::RandomPorts => 155.0,
     }
 }
 

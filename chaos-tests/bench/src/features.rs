@@ -31,15 +31,16 @@ pub(crate) struct FeatureRow {
 }
 
 /// The most instructions that a packet may execute, by feature. They leave up to a tenth for other versions of the compiler.
-const MAX_INSTRUCTIONS: [(&str, f64); 8] = [
-    ("weir: no limit", 122.0),
-    ("weir: aggregate, passes", 235.0),
-    ("weir: aggregate, drops", 315.0),
-    ("weir: keyed, passes", 270.0),
-    ("weir: keyed, drops", 255.0),
-    ("weir: keyed + aggregate, passes", 370.0),
-    ("weir: … + 30 other rules", 295.0),
-    ("weir: … + source list", 1_200.0),
+const MAX_INSTRUCTIONS: [(&str, f64); 9] = [
+    ("weir: no limit", 140.0),
+    ("weir: aggregate, passes", 255.0),
+    ("weir: aggregate, drops", 260.0),
+    ("weir: keyed, passes", 295.0),
+    ("weir: keyed, drops", 285.0),
+    ("weir: keyed + aggregate, passes", 390.0),
+    ("weir: keyed + aggregate drops", 435.0),
+    ("weir: … + 30 other rules", 325.0),
+    ("weir: … + source list", 515.0),
 ];
 
 /// Describes each feature that executes too many instructions, or was not counted.

@@ -33,7 +33,7 @@ const MAX_PASSES: usize = 10;
 /// packet after each pause.
 const MIN_BURSTS: u32 = 10;
 /// Part of the packets with the expected verdict from which a variant is considered ready.
-const READY_PART: f64 = 0.99;
+const READY_PART: f64 = 0.995;
 /// Minimum part of the received packets with the expected verdict.
 const MIN_JUDGED_PART: f64 = 0.98;
 /// Size that exceeds the private caches of a CPU. Shared caches cannot be emptied from one CPU.
@@ -90,6 +90,8 @@ pub(crate) struct Subject {
     floor: String,
     /// Number of sources for which the variant needs an entry.
     entries: u32,
+    /// Packets per second that the variant admits of a flood that it is expected to drop.
+    budget: u32,
     flood: Flood,
     threads: ReceivingThreads,
     program: Option<AttachedProgram>,
@@ -184,6 +186,10 @@ impl Laboratory {
             name: variant.name(),
             floor: variant.floor().name(),
             entries: if variant.is_keyed() { sources } else { 0 },
+            budget: match variant {
+                Variant::Edge(edge) if !edge.passes => edge.budget,
+                _ => 0,
+            },
             flood: Flood::open(site, family, sources)?,
             threads: site.process_in_threads()?,
             program,
@@ -339,6 +345,7 @@ impl Subject {
         for _ in 0..MAX_PASSES {
             interrupt::check()?;
             let before = self.count(Method::Softirq)?;
+            let begun = Instant::now();
             let bursts = self.entries.div_ceil(FULL_BURST).max(MIN_BURSTS);
             let flood = &mut self.flood;
             run_with_priority(CPU, || {
@@ -351,8 +358,8 @@ impl Subject {
             })?;
             let after = self.count(Method::Softirq)?;
             let received = after.received - before.received;
-            if received > 0 && (after.judged - before.judged) as f64 >= READY_PART * received as f64
-            {
+            let judged = (after.judged - before.judged) as f64 + self.admitted_in(begun.elapsed());
+            if received > 0 && judged >= READY_PART * received as f64 {
                 self.flood.reorder();
                 return Ok(());
             }
@@ -361,6 +368,11 @@ impl Subject {
             "{}: packets still get an unexpected verdict after {MAX_PASSES} passes through all sources",
             self.name
         )
+    }
+
+    /// Returns the most packets that its budget admits in some time, with a burst of a tenth of a second.
+    fn admitted_in(&self, time: Duration) -> f64 {
+        f64::from(self.budget) * (time.as_secs_f64() + 0.1)
     }
 
     fn count(&mut self, method: Method) -> Result<Counts> {
@@ -403,7 +415,9 @@ impl Subject {
         let received = after.received - before.received;
         let judged = after.judged - before.judged;
         let packets = after.packets - before.packets;
-        if packets == 0 || (judged as f64) < MIN_JUDGED_PART * received as f64 {
+        if packets == 0
+            || judged as f64 + self.admitted_in(passed) < MIN_JUDGED_PART * received as f64
+        {
             bail!(
                 "received {received} packets and processed {packets}; {judged} got the expected verdict"
             );

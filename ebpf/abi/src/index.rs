@@ -11,8 +11,12 @@ pub const TUNNEL_PORTS: [u16; 9] = [
     1_701, 2_152, 4_500, 4_789, 4_790, 6_080, 6_081, 6_635, 8_472,
 ];
 
-/// Log2 of the number of cells for each address family.
+/// Log2 of the number of cells for IPv4, and for global IPv6.
 const CELL_BITS: u32 = 19;
+const FIRST_V6_CELL: usize = 1 << CELL_BITS;
+const FIRST_GLOBAL_CELL: usize = FIRST_V6_CELL + (1 << u8::BITS);
+/// The global unicast addresses of IPv6 are in `2000::/3`.
+const GLOBAL_LENGTH: u32 = 3;
 
 /// The value of [`crate::maps::INDEX`].
 #[repr(C)]
@@ -23,39 +27,49 @@ pub struct Index {
     /// The [`Marks`] of sources, by [cell](Self::cell_of). Few sources have any, and only those need a search in the
     /// maps of lists, bans and hot keys. 10,000 narrow prefixes mark one cell in 53.
     pub marks: [Marks; Self::CELLS],
-    /// By side and destination port in memory order, the port that represents it: every rule has both of them or neither.
-    /// The [`TUNNEL_PORTS`] and the ports of the allow-list represent themselves. Before the first policy, 0 represents all others.
-    pub ports: [[u16; PORTS]; 2],
+    /// By destination port in memory order, the port that represents it: every rule on either side has both of them or
+    /// neither. The [`TUNNEL_PORTS`] and the ports of the allow-list represent themselves.
+    pub ports: [u16; PORTS],
     /// By side, the source lists that contain a source without [`Marks::listed`], for IPv4 and for IPv6.
     pub unlisted_sets: [[u64; 2]; 2],
 }
 
 impl Index {
-    /// Number of cells. A cell is a /19 of IPv4, or the /32s of IPv6 that end in the same 19 bits.
-    pub const CELLS: usize = 2 << CELL_BITS;
+    /// Number of cells. A cell is a /19 of IPv4, the /32s of global IPv6 that end in the same 19 bits, or another /8 of
+    /// IPv6. So a list of unroutable addresses marks no global one.
+    pub const CELLS: usize = FIRST_GLOBAL_CELL + (1 << CELL_BITS);
 
     /// Returns the cell of an address. `first_word` has its first four bytes, in memory order.
     #[inline(always)]
     #[must_use]
     pub fn cell_of(is_v6: bool, first_word: u32) -> usize {
-        let bits = u64::from(u32::from_be(first_word)) << u32::BITS;
+        let word = u32::from_be(first_word) as usize;
         // SAFETY: a reference is valid. The verifier of Linux 6.1 knows no bound for a number whose bytes were swapped,
-        // so the compiler must not move the following steps before the swap.
-        let bits = unsafe { ptr::read_volatile(&raw const bits) };
-        if is_v6 {
-            // The highest bits of IPv6 hardly vary.
-            (1 << CELL_BITS) + (bits >> u32::BITS) as usize % (1 << CELL_BITS)
+        // so the compiler must keep the remainders below, and must not move them before the swap.
+        let word = unsafe { ptr::read_volatile(&raw const word) };
+        if !is_v6 {
+            (word >> (u32::BITS - CELL_BITS)) % (1 << CELL_BITS)
+        } else if word >> (u32::BITS - GLOBAL_LENGTH) == 1 {
+            FIRST_GLOBAL_CELL + word % (1 << CELL_BITS)
         } else {
-            (bits >> (u64::BITS - CELL_BITS)) as usize
+            FIRST_V6_CELL + (word >> (u32::BITS - u8::BITS)) % (1 << u8::BITS)
         }
     }
 
     /// Returns the cells of all addresses in a prefix.
     #[must_use]
     pub fn cells_of(is_v6: bool, first_word: u32, length: u8) -> Range<usize> {
-        let cell_length = if is_v6 { u32::BITS } else { CELL_BITS };
-        let count = 1 << cell_length.saturating_sub(length.into()).min(CELL_BITS);
-        let first = Self::cell_of(is_v6, first_word) & !(count - 1);
+        let length = u32::from(length);
+        let cell = Self::cell_of(is_v6, first_word);
+        let (start, cell_length) = match cell {
+            ..FIRST_V6_CELL => (0, CELL_BITS),
+            // A prefix that begins at `::` may contain the global addresses.
+            FIRST_V6_CELL if length < GLOBAL_LENGTH => return FIRST_V6_CELL..Self::CELLS,
+            FIRST_V6_CELL..FIRST_GLOBAL_CELL => (FIRST_V6_CELL, u8::BITS),
+            FIRST_GLOBAL_CELL.. => (FIRST_GLOBAL_CELL, u32::BITS),
+        };
+        let count = 1 << cell_length.saturating_sub(length).min(CELL_BITS);
+        let first = start + ((cell - start) & !(count - 1));
         first..first + count
     }
 }
@@ -90,7 +104,7 @@ impl Marks {
     }
 }
 
-const _: () = assert!(size_of::<Index>() == 8 + Index::CELLS + 4 * PORTS + 32);
+const _: () = assert!(size_of::<Index>() == 8 + Index::CELLS + 2 * PORTS + 32);
 
 #[cfg(test)]
 mod tests {
@@ -110,8 +124,8 @@ mod tests {
                 let cells = Index::cells_of(is_v6, network.to_be(), length);
                 let cell = Index::cell_of(is_v6, (network | next() & host_bits).to_be());
                 assert!(cells.contains(&cell), "{is_v6} {network:x}/{length}");
-                assert_eq!(cells.start >> CELL_BITS, usize::from(is_v6));
-                assert_eq!((cells.end - 1) >> CELL_BITS, usize::from(is_v6));
+                assert_eq!(cells.start >= FIRST_V6_CELL, is_v6);
+                assert!(cells.end <= if is_v6 { Index::CELLS } else { FIRST_V6_CELL });
             }
         }
     }
@@ -119,7 +133,8 @@ mod tests {
     #[test]
     fn a_narrow_prefix_has_one_cell() {
         let cells = [(false, 24), (false, 16), (true, 48), (true, 29)]
-            .map(|(is_v6, length)| Index::cells_of(is_v6, 0, length).len());
+            .map(|(is_v6, length)| Index::cells_of(is_v6, 0x2000_0000_u32.to_be(), length).len());
         assert_eq!(cells, [1, 8, 1, 8]);
+        assert_eq!(Index::cells_of(true, 0xfc00_0000_u32.to_be(), 7).len(), 2);
     }
 }

@@ -127,7 +127,7 @@ pub fn select_service<E: Environment>(
     let mut has_plan = false;
     if state.packet.transport == Transport::Ports && !state.packet.is_fragment {
         state.port.set(state.packet.destination_port.to_be());
-        let flow = state.flow_of(&state.packet, state.port.get(), generation, index);
+        let flow = state.flow_of(&state.packet, state.port.get(), index);
         let mut sets = unlisted_sets(index, state.side, source);
         let mut position = flow.position();
         if let Some(first) = state.flows.find(position, generation, &flow) {

@@ -1,13 +1,14 @@
 //! Known sources, whose packets may use the headroom of a limit with `prefer = "known"`.
 //!
-//! Nothing here runs unless that limit has refused a packet to keep its headroom. The functions are separate
-//! ones in the kernel, so that the verifier does not meet them in every turn of [`crate::charging`].
+//! Nothing here runs unless that limit has refused a packet to keep its headroom. For the general path these are
+//! separate functions in the kernel, so that the verifier does not meet them in every turn of [`crate::charging`].
 
 use core::hint::cold_path;
 
 use weir_abi::{Candidate, Cost, Rule};
 use weir_bucket::{
-    KeyTable, KnownLineRef, KnownPlace, PACKET_BITS_OF_BIT_LIMITS, known_hash, may_report,
+    KeyTable, KnownEntry, KnownLineRef, KnownPlace, PACKET_BITS_OF_BIT_LIMITS, known_hash,
+    may_report,
 };
 
 use crate::{
@@ -51,12 +52,26 @@ fn charge_allowance<E: Environment>(
     let rule = environment.rule(state.side, slot)?;
     let source = Source::find(environment, rule, &state.packet.source)?;
     let now = state.clock.now;
-    let packet_bits = u8::from(rule.cost == Cost::Bits as u8) * PACKET_BITS_OF_BIT_LIMITS;
-    if source.line.charge(source.tag, tokens, packet_bits, now) {
+    if source
+        .line
+        .charge(source.tag, tokens, packet_bits(rule), now)
+    {
         return Some(true);
     }
     source.note(environment, slot, now);
     Some(false)
+}
+
+#[inline(always)]
+fn packet_bits(rule: &Rule) -> u8 {
+    u8::from(rule.cost == Cost::Bits as u8) * PACKET_BITS_OF_BIT_LIMITS
+}
+
+/// Returns true if a packet fits into an allowance. A separate function in the kernel, since few sources of a flood have
+/// one.
+#[inline(never)]
+fn fits(entry: KnownEntry, rule: &Rule, tokens: u32, now: u64) -> bool {
+    entry.after(tokens, packet_bits(rule), now).is_some()
 }
 
 /// A source, and its place in the table of known sources.
@@ -88,10 +103,13 @@ impl<'e, E: Environment> Source<'e, E> {
         })
     }
 
-    /// Returns true if the source has an allowance.
+    /// Returns true if the source has an allowance into which a packet fits. Nothing is charged.
     #[inline(always)]
-    pub(crate) fn is_known(&self) -> bool {
-        self.line.find(self.tag).is_some()
+    pub(crate) fn protects(&self, rule: &Rule, tokens: &u32, now: u64) -> bool {
+        self.line.find(self.tag).is_some_and(|(_, entry)| {
+            cold_path();
+            fits(entry, rule, *tokens, now)
+        })
     }
 
     /// Counts an unprotected packet of the limit in this slot, and reports the source once it is a candidate.

@@ -223,19 +223,9 @@ impl PacketState {
     /// Returns the flow of a TCP or UDP packet. `port` is its destination port in memory order. If the cache of services is
     /// of an earlier policy, then so are all plans.
     #[inline(always)]
-    pub(crate) fn flow_of(
-        &self,
-        packet: &Packet,
-        port: u16,
-        generation: u64,
-        index: &Index,
-    ) -> Flow {
+    pub(crate) fn flow_of(&self, packet: &Packet, port: u16, index: &Index) -> Flow {
         let mask = self.service_cache.mask(packet.destination.family);
-        Flow::of(
-            packet,
-            mask,
-            index.ports[side(generation) as usize][usize::from(port)],
-        )
+        Flow::of(packet, mask, index.ports[usize::from(port)])
     }
 
     #[inline(always)]

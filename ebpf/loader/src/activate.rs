@@ -16,10 +16,11 @@ use weir_model::{
 };
 
 use crate::{
-    compile::{Capacity, Tables, compile, known_services},
+    compile::{Capacity, Tables, all_addresses, compile, known_services},
     dataplane::Dataplane,
     error::{DataplaneError, map_error},
     membership::with_membership_end,
+    ports::PortRanges,
     requests::{Target, expect},
     slots::Bucket,
     sys,
@@ -135,16 +136,41 @@ impl Dataplane {
         Ok(())
     }
 
-    /// Makes the active policy, which an earlier daemon may have written, fit this daemon's allow-list. A new generation on
-    /// the same side ends the plans that CPUs have made under the earlier list.
-    pub(crate) fn adopt_allow_list(&mut self) -> Result<(), DataplaneError> {
-        let side = (self.generation & 1) as u32;
-        self.maps.index.separate_ports(side, &self.management_ports);
-        // Other daemons take a generation above 0 for a policy.
+    /// Makes the index fit the active policy, which an earlier daemon may have written, and this daemon's allow-list. A new
+    /// generation on the same side ends the plans that CPUs have made under the earlier list.
+    pub(crate) fn adopt_index(&mut self) -> Result<(), DataplaneError> {
+        if self.generation != 0 && self.maps.index.is_new() {
+            // Its pin was lost. Until the next policy, all sources are searched in the lists.
+            let mark = Marks::listed(self.generation as u32);
+            self.maps.index.replace(mark, all_addresses().into_iter());
+        }
+        self.write_ports([].into_iter())?;
+        // Generation 0 means that there is no policy, also to other versions.
         if self.generation == 0 {
             return Ok(());
         }
         self.set_generation(self.generation + 2)
+    }
+
+    /// Writes the representatives of ports for the active policy together with these rules.
+    fn write_ports(&self, rules: impl Iterator<Item = Rule>) -> Result<(), DataplaneError> {
+        let mut ranges = PortRanges::default();
+        rules.for_each(|rule| ranges.add(&rule));
+        for (_, bucket) in self.slots.active() {
+            let index = maps::sided(bucket.slot, self.generation as u32);
+            ranges.add(
+                &self
+                    .maps
+                    .rules
+                    .get(&index, 0)
+                    .map_err(map_error(maps::RULES))?
+                    .0,
+            );
+        }
+        self.maps
+            .index
+            .write_ports(&ranges.representatives(&self.management_ports));
+        Ok(())
     }
 
     fn set_generation(&mut self, generation: u64) -> Result<(), DataplaneError> {
@@ -297,9 +323,8 @@ impl Dataplane {
         let sources = tables.sources.iter();
         let sources = sources.map(|(prefix, bits)| (*prefix, words(*bits)));
         self.maps.sources.insert_all(side, sources)?;
-        self.maps
-            .index
-            .write_policy(side, tables, &self.management_ports);
+        self.maps.index.write_sources(side, tables);
+        self.write_ports(tables.rules.iter().map(|(.., rule)| *rule))?;
         self.used[side as usize] = Some(buckets.iter().map(|bucket| bucket.slot).collect());
         Ok(())
     }

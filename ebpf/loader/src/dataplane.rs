@@ -106,7 +106,7 @@ impl Dataplane {
             lock: None,
         };
         dataplane.reload()?;
-        dataplane.adopt_allow_list()?;
+        dataplane.adopt_index()?;
         dataplane.bans.read(&mut dataplane.maps)?;
         Ok(dataplane)
     }

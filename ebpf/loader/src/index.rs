@@ -1,7 +1,7 @@
 //! Writes the kernel's [`Index`]. Packets read it meanwhile, so no step removes a mark that is still needed.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     mem::offset_of,
     net::IpAddr,
     ops::Range,
@@ -11,13 +11,12 @@ use std::{
     },
 };
 
-use weir_abi::{Index, Marks, Switches, TUNNEL_PORTS, bytes_of, from_bytes, maps::PORTS};
+use weir_abi::{Index, Marks, Switches, bytes_of, from_bytes};
 use weir_model::prefix::Prefix;
 
-use crate::{compile::Tables, ports::representatives, raw::MappedWords};
+use crate::{compile::Tables, raw::MappedWords};
 
 const WORD_BYTES: usize = size_of::<u64>();
-const PORTS_PER_WORD: usize = WORD_BYTES / size_of::<u16>();
 
 /// The memory of the index.
 #[derive(Clone)]
@@ -36,15 +35,22 @@ impl IndexMap {
         word.store(from_bytes(bytes_of(&switches)).unwrap_or_default(), Relaxed);
     }
 
-    /// Writes the tables of a policy on its side, which no packet uses yet.
-    pub(crate) fn write_policy(&self, side: u32, tables: &Tables, management: &BTreeSet<u16>) {
-        let ports = representatives(tables.rules.iter().map(|(.., rule)| rule), management);
-        let positions = (0..=u16::MAX).map(|position| ports[usize::from(u16::from_be(position))]);
-        let ports: Vec<u16> = positions.collect();
-        for (word, ports) in self.ports(side).iter().zip(ports.as_chunks().0) {
-            word.store(word_of(*ports), Relaxed);
+    /// Writes the representative of each port. Packets may read any mix of the former and the new ones.
+    pub(crate) fn write_ports(&self, representatives: &[u16]) {
+        let ports =
+            (0..=u16::MAX).map(|position| representatives[usize::from(u16::from_be(position))]);
+        let bytes: Vec<u8> = ports.flat_map(u16::to_ne_bytes).collect();
+        for (word, bytes) in self
+            .words_from(offset_of!(Index, ports))
+            .iter()
+            .zip(bytes.as_chunks().0)
+        {
+            word.store(u64::from_ne_bytes(*bytes), Relaxed);
         }
+    }
 
+    /// Writes the source prefixes of a policy on its side, which no packet uses yet.
+    pub(crate) fn write_sources(&self, side: u32, tables: &Tables) {
         let mut unlisted_sets = [0; 2];
         for (prefix, sets) in tables
             .sources
@@ -66,20 +72,11 @@ impl IndexMap {
         );
     }
 
-    /// Makes these ports and those of tunnels represent themselves in the policy on one side, which packets may be using.
-    pub(crate) fn separate_ports(&self, side: u32, ports: &BTreeSet<u16>) {
-        for &port in ports.iter().chain(&TUNNEL_PORTS) {
-            let position = usize::from(port.to_be());
-            let word = &self.ports(side)[position / PORTS_PER_WORD];
-            let [mut mask, mut own] = [[0; PORTS_PER_WORD]; 2];
-            let place = position % PORTS_PER_WORD;
-            (mask[place], own[place]) = (u16::MAX, port);
-            word.store(word.load(Relaxed) & !word_of(mask) | word_of(own), Relaxed);
-        }
-    }
-
-    fn ports(&self, side: u32) -> &[AtomicU64] {
-        self.words_from(offset_of!(Index, ports) + side as usize * size_of::<[u16; PORTS]>())
+    /// Returns true if no daemon has written the ports yet.
+    pub(crate) fn is_new(&self) -> bool {
+        // The highest port always represents itself.
+        let last = offset_of!(Index, unlisted_sets) - WORD_BYTES;
+        self.words_from(last)[0].load(Relaxed) == 0
     }
 
     /// Gives a mark to exactly the cells of these prefixes.
@@ -139,7 +136,9 @@ impl CountedMark {
     pub(crate) fn replace(&mut self, prefixes: impl Iterator<Item = Prefix> + Clone) {
         self.index.replace(self.mark, prefixes.clone());
         self.counts.clear();
-        prefixes.for_each(|prefix| self.add(prefix));
+        for cell in prefixes.flat_map(cells_of) {
+            *self.counts.entry(cell as u32).or_default() += 1;
+        }
     }
 
     /// Adds a prefix that it does not have.
@@ -162,10 +161,6 @@ impl CountedMark {
             }
         }
     }
-}
-
-fn word_of(ports: [u16; PORTS_PER_WORD]) -> u64 {
-    from_bytes(ports.map(u16::to_ne_bytes).as_flattened()).unwrap_or_default()
 }
 
 fn cells_of(prefix: Prefix) -> Range<usize> {

@@ -1,69 +1,64 @@
-//! Finds the destination ports that a policy does not tell apart, for [`weir_abi::Index::ports`].
+//! Finds the destination ports that the limits do not tell apart, for [`weir_abi::Index::ports`].
 
 use std::collections::BTreeSet;
 
 use weir_abi::{Rule, TUNNEL_PORTS, maps::PORTS};
 
-/// Returns the representative of each port. Those of `management` represent only themselves.
-///
-/// The ports are cut into runs wherever a range of a rule begins or ends, and the last port of a run represents it. All
-/// runs outside the ranges have one representative.
-pub(crate) fn representatives<'r>(
-    rules: impl Iterator<Item = &'r Rule>,
-    management: &BTreeSet<u16>,
-) -> Vec<u16> {
-    let ranges = rules.flat_map(|rule| &rule.ports[..usize::from(rule.port_ranges)]);
-    let mut ranges: BTreeSet<_> = ranges.map(|range| (range.first, range.last)).collect();
-    ranges.extend(
-        management
-            .iter()
-            .chain(&TUNNEL_PORTS)
-            .map(|port| (*port, *port)),
-    );
-    // The numbers of ranges that end at each port, and of those that begin there.
-    let mut bounds = vec![[0_u32; 2]; PORTS];
-    for (first, last) in ranges {
-        bounds[usize::from(last)][0] += 1;
-        bounds[usize::from(first)][1] += 1;
+/// The first and the last port of each range that a rule has.
+#[derive(Debug, Default)]
+pub(crate) struct PortRanges(BTreeSet<(u16, u16)>);
+
+impl PortRanges {
+    pub(crate) fn add(&mut self, rule: &Rule) {
+        let ranges = rule.ports.iter().take(rule.port_ranges.into());
+        self.0.extend(ranges.map(|range| (range.first, range.last)));
     }
-    let mut ports = vec![0; PORTS];
-    let (mut open, mut run, mut outside) = (0, None, None);
-    for port in (0..=u16::MAX).rev() {
-        let [ending, beginning] = bounds[usize::from(port)];
-        open += ending;
-        if ending > 0 {
-            run = None;
+
+    /// Returns the representative of each port. Those of `management` represent only themselves.
+    ///
+    /// The ports are cut into runs wherever a range begins or ends, and the last port of a run represents it. All runs
+    /// outside the ranges have one representative.
+    pub(crate) fn representatives(self, management: &BTreeSet<u16>) -> Vec<u16> {
+        let mut ranges = self.0;
+        ranges.extend(
+            management
+                .iter()
+                .chain(&TUNNEL_PORTS)
+                .map(|port| (*port, *port)),
+        );
+        // The numbers of ranges that end at each port, and of those that begin there.
+        let mut bounds = vec![[0_u32; 2]; PORTS];
+        for (first, last) in ranges {
+            bounds[usize::from(last)][0] += 1;
+            bounds[usize::from(first)][1] += 1;
         }
-        let representative = if open == 0 { &mut outside } else { &mut run };
-        ports[usize::from(port)] = *representative.get_or_insert(port);
-        open -= beginning;
-        if beginning > 0 {
-            run = None;
+        let mut ports = vec![0; PORTS];
+        let (mut open, mut run, mut outside) = (0, None, None);
+        for port in (0..=u16::MAX).rev() {
+            let [ending, beginning] = bounds[usize::from(port)];
+            open += ending;
+            if ending > 0 {
+                run = None;
+            }
+            let representative = if open == 0 { &mut outside } else { &mut run };
+            ports[usize::from(port)] = *representative.get_or_insert(port);
+            open -= beginning;
+            if beginning > 0 {
+                run = None;
+            }
         }
+        ports
     }
-    ports
 }
 
 #[cfg(test)]
 mod tests {
     use proptest::{prelude::*, test_runner::RngSeed};
-    use weir_abi::PortRange;
 
     use super::*;
 
     fn of_ranges(ranges: &[(u16, u16)]) -> Vec<u16> {
-        let rule = |&(first, last): &(u16, u16)| {
-            let mut rule = Rule {
-                port_ranges: 1,
-                ..Rule::default()
-            };
-            rule.ports[0] = PortRange { first, last };
-            rule
-        };
-        representatives(
-            Vec::from_iter(ranges.iter().map(rule)).iter(),
-            &BTreeSet::from([22]),
-        )
+        PortRanges(ranges.iter().copied().collect()).representatives(&BTreeSet::from([22]))
     }
 
     #[test]

@@ -7,12 +7,12 @@ use nix::{
     sched::{CpuSet, sched_getcpu, sched_setaffinity},
     unistd::Pid,
 };
-use weir_abi::Reason;
+use weir_abi::{Reason, maps};
 use weir_loader::{Dataplane, GrantRequest, InstallOutcome, LoadError, ManagementEntry};
 use weir_model::{Amount, LimitId, Nanos, PolicyVersion, Scale, policy::PortRange};
 
 use crate::kernel_support::{
-    self, TestHost, Wire, amount, frames, limit, policy, stingy, udp, wait_for,
+    self, TestHost, Wire, amount, frames, limit, policy, stingy, udp, upgrade::Build, wait_for,
 };
 
 #[test]
@@ -139,6 +139,39 @@ fn a_new_port_of_the_allow_list_passes_although_its_flow_has_a_plan() {
             dataplane = host.load(&options).unwrap();
             assert_eq!(passes(&dataplane, 443), [false; 3]);
             assert_eq!(passes(&dataplane, port), [true; 3]);
+        }
+    });
+}
+
+#[test]
+fn limits_keep_their_ports_and_lists_if_the_index_is_lost() {
+    TestHost::run(|host| {
+        let options = host.options(&[]);
+        let text = "version = 2\n[[limit]]\nname = \"listed\"\nproto = \"tcp\"\nports = [443]\n\
+                    from = [\"203.0.113.0/24\"]\nblock = true\n";
+        let blocking = weir_language::parse(text).unwrap();
+        host.load(&options)
+            .unwrap()
+            .activate(&blocking, PolicyVersion(1))
+            .unwrap();
+        let build = Build::current(options.sizes.limit_slots, options.sizes.key_slots);
+        let layout = host.bpffs().join("weir/test").join(build.layout());
+        std::fs::remove_file(layout.join(maps::INDEX)).unwrap();
+
+        let dataplane = host.load(&options).unwrap();
+        let cases = [
+            ("203.0.113.1", 80, true),
+            ("203.0.113.1", 443, false),
+            ("198.18.0.1", 443, true),
+        ];
+        for (source, port, passes) in cases.repeat(3) {
+            let [from, to] = [source, "198.18.0.2"].map(|text| text.parse().unwrap());
+            let frame = frames::tcp(from, to, (40_000, port));
+            assert_eq!(
+                dataplane.run_frame(&frame).unwrap(),
+                passes,
+                "{source}, {port}"
+            );
         }
     });
 }

@@ -1,7 +1,8 @@
 //! A policy as the manual recommends it for a host at the edge, in Weir and in nftables.
 //!
 //! A DNS service has a limit for all clients and one for each, and another port has a limit in shadow mode. There are
-//! a block list and bans. Only Weir also prefers known sources, and has a hot key.
+//! a block list and bans. Only Weir also prefers known sources, has a hot key, and spares management traffic and
+//! the replies to the host's own connections.
 
 use std::{
     fmt::Write as _,
@@ -209,13 +210,20 @@ impl NftEdge {
             "counter passed {{ }}\n\
              set clients {{ type ipv4_addr; size {TABLE_ENTRIES}; flags dynamic, timeout; timeout 5m; }}\n"
         );
-        for (name, options, prefixes) in [
-            ("banned", "flags timeout; timeout 1d", clients),
-            ("networks", "flags interval, timeout; timeout 1d", networks),
-            ("blocked", "flags interval; auto-merge", blocked().collect()),
+        // All banned networks have one length, so they need no set of intervals.
+        let addresses = |prefixes: Vec<Prefix>| {
+            prefixes
+                .iter()
+                .map(|prefix| prefix.address().to_string())
+                .collect()
+        };
+        let intervals: Vec<String> = blocked().map(|prefix| prefix.to_string()).collect();
+        for (name, options, elements) in [
+            ("banned", "flags timeout; timeout 1d", addresses(clients)),
+            ("networks", "flags timeout; timeout 1d", addresses(networks)),
+            ("blocked", "flags interval; auto-merge", intervals),
         ] {
-            let element = |prefix: &Prefix| prefix.to_string().replace("/32", "");
-            let elements = prefixes.iter().map(element).collect::<Vec<_>>().join(",\n");
+            let elements = elements.join(",\n");
             writeln!(
                 sets,
                 "set {name} {{ type ipv4_addr; {options}; elements = {{ {elements} }} }}"
@@ -224,16 +232,18 @@ impl NftEdge {
         // A burst is a tenth of a second, as in Weir.
         let above =
             |rate: u32| format!("limit rate over {rate}/second burst {} packets", rate / 10);
-        let service = format!("ip daddr {RECEIVER_V4} udp dport");
-        let rules = format!(
-            "ip saddr @banned drop\nip saddr @networks drop\nip saddr @blocked drop\n\
-             {service} {PORT} update @clients {{ ip saddr {each} }} drop\n\
-             {service} {PORT} {all} drop\n\
-             {service} {SHADOW_PORT} {shadow} counter\n\
-             counter name passed drop",
+        writeln!(
+            sets,
+            "chain dns {{\nupdate @clients {{ ip saddr {each} }} drop\n{all} drop\n}}\n\
+             chain ntp {{\n{shadow} counter\n}}",
             each = above(CLIENT_RATE),
             all = above(edge.budget),
             shadow = above(1_000),
+        )?;
+        let rules = format!(
+            "ip saddr @banned drop\nip saddr & 255.255.255.0 @networks drop\nip saddr @blocked drop\n\
+             ip daddr {RECEIVER_V4} udp dport vmap {{ {PORT}: jump dns, {SHADOW_PORT}: jump ntp }}\n\
+             counter name passed drop"
         );
         Nft::set_up(site, &sets, &rules)?;
         Ok(Self {

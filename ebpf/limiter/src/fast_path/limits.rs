@@ -253,7 +253,7 @@ impl<'a> Aggregate<'a> {
     }
 
     /// Charges the bucket, and returns false if it refuses the packet. Returns `None` if the grant has expired, another
-    /// CPU interferes, or the packet of a known source needs the headroom.
+    /// CPU interferes, or a protected packet needs the headroom.
     #[inline(always)]
     pub(super) fn admits<E: Environment>(
         &mut self,
@@ -278,7 +278,7 @@ impl<'a> Aggregate<'a> {
         }
         if rule.prefers_known != 0 {
             let source = Source::find(environment, rule, &packet.source)?;
-            if source.is_known() {
+            if source.protects(rule, &planned.tokens, now) {
                 return None;
             }
             source.note(environment, planned.slot, now);

@@ -69,7 +69,7 @@ fn judge<E: Environment>(
     packet: &Packet,
     state: &mut PacketState,
 ) -> Option<Reason> {
-    let flow = state.flow_of(packet, packet.destination_port.to_be(), generation, index);
+    let flow = state.flow_of(packet, packet.destination_port.to_be(), index);
     let position = flow.position();
     let mut plan = state.flows.find(position, generation, &flow)?;
     if packet.source.marks(index) != Marks::NONE {

@@ -293,7 +293,7 @@ impl<M: Memory> Host<M> {
                 ban_maps: self.ban_maps,
             };
             index.unlisted_sets[0] = [self.source_sets; 2];
-            index.ports[0][usize::from(port.to_be())] = if is_shared { u16::MAX } else { port };
+            index.ports[usize::from(port.to_be())] = if is_shared { u16::MAX } else { port };
             let cell = Index::cell_of(source.family == Family::V6, source.words[0]);
             index.marks[cell] = self.marks_of(&source);
         });
