@@ -1,6 +1,6 @@
 //! Allowances, candidates and the headroom.
 
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use proptest::prelude::*;
 use weir_bucket::{
@@ -138,5 +138,27 @@ proptest! {
         let kept = headroom(burst, cost);
         prop_assert!(kept + cost <= burst.max(cost));
         prop_assert!(kept == burst / 2 || 2 * cost > burst);
+    }
+}
+
+#[test]
+fn the_notes_of_a_line_do_not_grow_with_the_flood() {
+    const SECONDS: u64 = 20;
+    for (sources, most) in [(1, 3 * SECONDS), (1 << 19, SECONDS / 2)] {
+        for interval in [10 * MS, 100_000] {
+            let words = one_line();
+            let line = KnownTable::new(&words).line(0);
+            let writes = (0..SECONDS * SECOND / interval).filter(|number| {
+                let before = words[0].load(Ordering::Relaxed);
+                let _ =
+                    line.note_candidate(1 + *number as u32 % sources, START + number * interval);
+                words[0].load(Ordering::Relaxed) != before
+            });
+            let writes = writes.count() as u64;
+            assert!(
+                (most - 3..=most).contains(&writes),
+                "{sources} sources, {interval} ns: {writes}"
+            );
+        }
     }
 }

@@ -32,7 +32,7 @@ x-service: &service
 
 x-weir: &weir
   <<: *service
-  image: weir:0.7.0
+  image: weir:0.8.0
   read_only: true
   depends_on: [host1]
 
@@ -77,7 +77,7 @@ x-gate: &gate
 
 x-ratelimit: &ratelimit
   <<: *service
-  image: weir-ratelimit:0.7.0
+  image: weir-ratelimit:0.8.0
   command: /bin/ratelimit
   read_only: true
   environment:

@@ -1,7 +1,7 @@
 # Weir's images. README.md beside this file describes them.
 #
-#   docker build -t weir:0.7.0 -f deploy/container/Dockerfile .
-#   docker build -t weir-ratelimit:0.7.0 -f deploy/container/Dockerfile --target ratelimit .
+#   docker build -t weir:0.8.0 -f deploy/container/Dockerfile .
+#   docker build -t weir-ratelimit:0.8.0 -f deploy/container/Dockerfile --target ratelimit .
 #
 # from-debian.sh builds the same stages without a registry. It takes the packages of each from `ARG PACKAGES`.
 
@@ -76,7 +76,7 @@ RUN apt-get update \
  && rm -rf /var/lib/apt/lists/* \
  && ln -s ratelimit /usr/bin/ratelimit_config_check
 LABEL org.opencontainers.image.title="Weir's rate limit service for Envoy" \
-      org.opencontainers.image.version="0.7.0" \
+      org.opencontainers.image.version="0.8.0" \
       org.opencontainers.image.source="https://example.org/weir" \
       org.opencontainers.image.licenses="MIT OR Apache-2.0"
 # The user of the reference server's image, so that the same files are readable.
@@ -102,7 +102,7 @@ RUN apt-get update \
  && install -d -m 0700 -o weir-gate -g weir-gate /var/lib/weir-gate
 COPY deploy/container/weir-health /usr/bin/
 LABEL org.opencontainers.image.title="Weir" \
-      org.opencontainers.image.version="0.7.0" \
+      org.opencontainers.image.version="0.8.0" \
       org.opencontainers.image.source="https://example.org/weir" \
       org.opencontainers.image.licenses="MIT OR Apache-2.0"
 # The daemon starts as root, and becomes the user `weir`. The group lets `weir` in the container use its socket.

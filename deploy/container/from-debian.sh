@@ -16,7 +16,7 @@ binaries=
 programs=(weir-node weir-gate weir ratelimit)
 crates=(-p weir-node -p weir-gate -p weir)
 # Images, by their stages in the Dockerfile.
-declare -A images=([zookeeper]=weir-zookeeper:3.8 [prometheus]=weir-prometheus:2.42 [ratelimit]=weir-ratelimit:0.7.0 [node]=weir:0.7.0)
+declare -A images=([zookeeper]=weir-zookeeper:3.8 [prometheus]=weir-prometheus:2.42 [ratelimit]=weir-ratelimit:0.8.0 [node]=weir:0.8.0)
 
 usage() {
     sed -n '2,/^$/s/^# \{0,1\}//p' "${BASH_SOURCE[0]}"

@@ -115,7 +115,7 @@ spec:
       securityContext: { fsGroup: 65532, fsGroupChangePolicy: OnRootMismatch }
       containers:
         - name: ratelimit
-          image: weir-ratelimit:0.7.0
+          image: weir-ratelimit:0.8.0
           imagePullPolicy: IfNotPresent
           env:
             - { name: HEALTHY_WITH_AT_LEAST_ONE_CONFIG_LOADED, value: "true" }

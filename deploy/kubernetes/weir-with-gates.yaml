@@ -139,7 +139,7 @@ spec:
       terminationGracePeriodSeconds: 65
       initContainers:
         - name: own-state
-          image: weir:0.7.0
+          image: weir:0.8.0
           imagePullPolicy: IfNotPresent
           command: [sh, -ec, "chown 998:998 /var/lib/weir-gate; chmod 0700 /var/lib/weir-gate"]
           securityContext:
@@ -156,7 +156,7 @@ spec:
           volumeMounts:
             - { name: counters, mountPath: /var/lib/weir-gate }
         - name: weir-node
-          image: weir:0.7.0
+          image: weir:0.8.0
           imagePullPolicy: IfNotPresent
           # As a sidecar it stops after the gate, which needs it to hand its counters over.
           restartPolicy: Always
@@ -201,7 +201,7 @@ spec:
             - { name: bpffs, mountPath: /sys/fs/bpf }
       containers:
         - name: weir-gate
-          image: weir:0.7.0
+          image: weir:0.8.0
           imagePullPolicy: IfNotPresent
           command: [weir-gate]
           env:
@@ -277,7 +277,7 @@ spec:
       terminationGracePeriodSeconds: 1
       initContainers:
         - name: detach
-          image: weir:0.7.0
+          image: weir:0.8.0
           imagePullPolicy: IfNotPresent
           # This fails until the host's daemon has ended.
           command: [sh, -c, "until weir-node --detach-all; do sleep 2; done"]
@@ -296,7 +296,7 @@ spec:
             - { name: bpffs, mountPath: /sys/fs/bpf }
       containers:
         - name: done
-          image: weir:0.7.0
+          image: weir:0.8.0
           imagePullPolicy: IfNotPresent
           command: [sleep, infinity]
           securityContext:

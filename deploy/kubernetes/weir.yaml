@@ -123,7 +123,7 @@ spec:
       terminationGracePeriodSeconds: 10
       containers:
         - name: weir-node
-          image: weir:0.7.0
+          image: weir:0.8.0
           imagePullPolicy: IfNotPresent
           args: [--config, /etc/weir/node.toml]
           env:
@@ -209,7 +209,7 @@ spec:
       terminationGracePeriodSeconds: 1
       initContainers:
         - name: detach
-          image: weir:0.7.0
+          image: weir:0.8.0
           imagePullPolicy: IfNotPresent
           # This fails until the host's daemon has ended.
           command: [sh, -c, "until weir-node --detach-all; do sleep 2; done"]
@@ -228,7 +228,7 @@ spec:
             - { name: bpffs, mountPath: /sys/fs/bpf }
       containers:
         - name: done
-          image: weir:0.7.0
+          image: weir:0.8.0
           imagePullPolicy: IfNotPresent
           command: [sleep, infinity]
           securityContext:

@@ -47,13 +47,13 @@ pub(crate) fn test(options: &KubernetesTest, findings: &mut Vec<Finding>) -> Res
         terminal.run(include_str!("terminal.sh"))?;
         if options.ratelimit {
             docker::make_images(&sandbox, &["--ratelimit"])?;
-            return terminal.run_all(&["load_images weir-ratelimit:0.7.0"]);
+            return terminal.run_all(&["load_images weir-ratelimit:0.8.0"]);
         }
         docker::make_images(&sandbox, &[])?;
         terminal.run_all(&[
-            "docker tag weir:0.7.0 weir:next",
-            "docker tag weir-ratelimit:0.7.0 weir-ratelimit:next",
-            "load_images weir:0.7.0 weir-ratelimit:0.7.0 weir{,-ratelimit}:next weir-zookeeper:3.8",
+            "docker tag weir:0.8.0 weir:next",
+            "docker tag weir-ratelimit:0.8.0 weir-ratelimit:next",
+            "load_images weir:0.8.0 weir-ratelimit:0.8.0 weir{,-ratelimit}:next weir-zookeeper:3.8",
         ])
     })?;
     let service = Service::at(sandbox.network(), ROUTER)?;

@@ -35,7 +35,7 @@ ask_redis() {
 # Gives the nodes these images.
 load_images() {
     local name
-    printf 'FROM weir-ratelimit:0.7.0\nENTRYPOINT ["sleep", "infinity"]\n' | docker build --quiet --tag pause:test - &&
+    printf 'FROM weir-ratelimit:0.8.0\nENTRYPOINT ["sleep", "infinity"]\n' | docker build --quiet --tag pause:test - &&
         docker save --output /run/images.tar pause:test "$@" &&
         for name in edge-{1,2,3}; do on $name ctr --namespace k8s.io images import - </run/images.tar || return; done &&
         rm /run/images.tar
