@@ -345,3 +345,16 @@ fn listed_and_unlisted_sources_of_a_flow_both_have_plans() {
     assert_eq!(host.decide_fast(&listed), Some(Reason::OverLimit));
     assert_eq!(host.decide_fast(&unlisted), Some(Reason::NoMatch));
 }
+
+#[test]
+fn a_key_in_its_second_line_is_refused_before_the_aggregate_limit_is_charged() {
+    // So many keys crowd some of the 64 lines.
+    const KEYS: u32 = 330;
+    let host = Host::new([(keyed(1_000 * MILLISECOND, 1), 0), (host::any(), 1_000)]);
+    for expected in [Reason::Admitted, Reason::OverLimit] {
+        for source in 0..KEYS {
+            assert_eq!(host.decide(&from4(udp(53), source.to_be_bytes())), expected);
+        }
+    }
+    assert_eq!(host.counted(1).charged_in_vain, 0);
+}
