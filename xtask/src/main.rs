@@ -253,11 +253,11 @@ fn run(chore: Chore) -> Result<bool> {
     }
 }
 
-/// Runs a benchmark. Returns false if a figure misses its bar.
+/// Runs a benchmark. Returns false if a result is wrong, or a count exceeds its bound.
 fn measure(bench: Bench) -> Result<bool> {
     match bench {
         Bench::Bans { json } => {
-            let words = "chaos --scenario ban-figures --events 100".split(' ');
+            let words = "chaos --scenario ban-figures --events 100 --without-times".split(' ');
             let words = words.chain(json.then_some("--json"));
             programs::become_lab("weir-chaos", words.map(OsString::from).collect())
         }

@@ -268,7 +268,7 @@ impl LoopbackBench {
 
 pub(crate) const DECISIONS: LoopbackBench = LoopbackBench {
     name: "decisions",
-    rivals: &[Need::RivalRedis, Need::RivalLimiter],
+    rivals: &[Need::RivalRedis, Need::DebianRedis, Need::RivalLimiter],
 };
 
 pub(crate) const CUSTOMERS: LoopbackBench = LoopbackBench {

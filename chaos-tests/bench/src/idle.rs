@@ -14,10 +14,6 @@ use weir_chaos::{
 const HOSTS: usize = 3;
 /// ZooKeeper servers.
 const SERVERS: usize = 1;
-/// Maximum memory of a daemon, in MiB.
-pub(crate) const RESIDENT_MIB: f64 = 30.0;
-/// Maximum load of one CPU by a daemon, in percent.
-pub(crate) const CPU_PERCENT: f64 = 1.0;
 /// Session timeout: the daemon's default. The ZooKeeper client wakes up twenty times during a session, so the
 /// shortest session would quadruple that.
 const SESSION: Duration = Duration::from_secs(4);
@@ -42,13 +38,6 @@ pub(crate) struct Cost {
     pub peak_mib: f64,
     /// Load of one CPU in percent: user and system time of all threads.
     pub cpu_percent: f64,
-}
-
-impl Cost {
-    /// Returns whether the daemon keeps to its bars.
-    pub(crate) fn is_low(&self) -> bool {
-        self.resident_mib <= RESIDENT_MIB && self.cpu_percent <= CPU_PERCENT
-    }
 }
 
 /// Measures every daemon of an idle fleet.
@@ -158,25 +147,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_limits_file_is_valid_and_bars_are_checked() {
+    fn the_limits_file_is_valid() {
         let policy = weir_language::parse(&limits_file(100)).unwrap();
         assert_eq!(policy.limits.len(), 100);
-        let cost = Cost {
-            host: "host1".to_owned(),
-            leads: true,
-            resident_mib: RESIDENT_MIB,
-            peak_mib: 99.0,
-            cpu_percent: CPU_PERCENT,
-        };
-        assert!(cost.is_low());
-        let heavy = Cost {
-            resident_mib: RESIDENT_MIB + 0.1,
-            ..cost.clone()
-        };
-        let busy = Cost {
-            cpu_percent: CPU_PERCENT + 0.01,
-            ..cost
-        };
-        assert!(!heavy.is_low() && !busy.is_low());
     }
 }

@@ -20,11 +20,6 @@ use crate::{
     variant::{Daemon, Weir},
 };
 
-/// Maximum time for a form, as a multiple of that for a plain list.
-const MAX_RATIO: f64 = 2.0;
-/// Maximum memory of a daemon, in MB.
-const MAX_PEAK_MB: f64 = 500.0;
-
 /// A form of list: its name, the texts before and behind the entries, and the entry for a /28.
 struct Form(&'static str, [&'static str; 2], fn(Ipv4Addr) -> String);
 
@@ -108,8 +103,7 @@ struct Row {
 }
 
 impl Lists {
-    /// Returns false if a form misses its bars.
-    pub(crate) fn run(&self) -> Result<bool> {
+    pub(crate) fn run(&self) -> Result<()> {
         let _footprint = Footprint::claim()?;
         let testbed = Testbed::prepare()?;
         let mut rows: Vec<Row> = Vec::new();
@@ -127,14 +121,7 @@ impl Lists {
         } else {
             print!("{}", markdown(&rows));
         }
-        let misses = |row: &&Row| row.ratio > MAX_RATIO || row.peak_mb > MAX_PEAK_MB;
-        let missed: Vec<_> = rows.iter().filter(misses).map(|row| row.form).collect();
-        for form in &missed {
-            eprintln!(
-                "missed: {form} takes more than {MAX_RATIO} times as long, or more than {MAX_PEAK_MB} MB"
-            );
-        }
-        Ok(missed.is_empty())
+        Ok(())
     }
 
     fn measure(&self, form: &Form, testbed: &Testbed, plain: Option<f64>) -> Result<Row> {

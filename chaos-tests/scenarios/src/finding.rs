@@ -10,6 +10,8 @@ pub(crate) const IN_BUDGET: &str = "s of budget";
 pub(crate) const OF_OVERLAP: &str = "s of overlap";
 /// Upper end of a bar without one.
 pub(crate) const MORE: f64 = f64::INFINITY;
+/// The bar of a figure that is only shown.
+pub(crate) const ANY: (f64, f64) = (-MORE, MORE);
 
 /// Names of the figures that all scenarios have.
 pub(crate) mod figure {
@@ -53,6 +55,11 @@ impl Finding {
         Self::new(what, measured, (0.0, OVER_ADMISSION), IN_BUDGET)
     }
 
+    /// Returns the figure for a benchmark, which accepts any time and any ratio.
+    pub(crate) fn without_bar(self) -> Self {
+        Self { bar: ANY, ..self }
+    }
+
     /// Returns whether the figure is accepted or not judged. A missing value is not accepted.
     pub(crate) fn holds(&self) -> bool {
         !self.judged || self.is_met()
@@ -81,6 +88,7 @@ impl Finding {
     /// Formats the bar.
     pub(crate) fn bar(&self) -> String {
         match self.bar {
+            ANY => String::new(),
             (least, MORE) => format!(">= {least}"),
             (least, most) if least <= 0.0 => format!("<= {most}"),
             (least, most) => format!("{least} to {most}"),

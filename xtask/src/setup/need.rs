@@ -63,7 +63,7 @@ pub(crate) enum Need {
     RivalLimiter,
     /// Redis 8 and rate-limiter-flexible, for the benchmark of decisions.
     RivalRedis,
-    /// Debian's Redis among the unpacked tools, for the benchmark of regions.
+    /// Debian's Redis among the unpacked tools, for the benchmarks of regions and of decisions.
     DebianRedis,
     /// Chromium, for the console.
     Browser,

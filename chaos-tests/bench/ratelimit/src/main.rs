@@ -18,7 +18,7 @@ use crate::{programs::Programs, speed::Report};
 
 /// Measure the rate limit service: speed beside its rivals, accuracy, failures, memory
 ///
-/// All traffic stays on loopback. The exit status is 1 if a figure misses its bar.
+/// All traffic stays on loopback. The exit status is 1 if a result is wrong.
 ///
 /// Example: cargo xtask bench ratelimit --parts speed --json
 #[derive(Clone, Debug, Parser)]
@@ -65,7 +65,7 @@ async fn main() -> ExitCode {
     }
 }
 
-/// Returns false if a figure misses its bar.
+/// Returns false if a result is wrong.
 async fn run(arguments: &Arguments) -> Result<bool> {
     let (programs, mut report) = (&arguments.programs, Report::default());
     for part in &arguments.parts {

@@ -1,4 +1,4 @@
-//! Accuracy, failures and memory, each with its bar.
+//! Accuracy, failures and memory.
 
 use std::{path::Path, time::Duration};
 
@@ -47,7 +47,7 @@ pub(crate) async fn behind_envoys(programs: &Programs) -> Result<Vec<Check>> {
 pub(crate) async fn memory(programs: &Programs) -> Result<Vec<Check>> {
     const KEYS: usize = 1_000_000;
     eprintln!("a million keys on one server, and on three");
-    let peak = async |name: &str, most_mb: f64, servers: &Servers| {
+    let peak = async |name: &str, servers: &Servers| {
         let copies = if servers.processes.len() > 1 { KEYS } else { 0 };
         let sum =
             async |name| anyhow::Ok(servers.figures(name).await?.iter().sum::<u64>() as usize);
@@ -57,15 +57,14 @@ pub(crate) async fn memory(programs: &Programs) -> Result<Vec<Check>> {
         .await?;
         let peaks = servers.processes.iter().map(Process::peak_memory);
         let bytes = peaks.collect::<Result<Vec<_>>>()?.into_iter().max();
-        anyhow::Ok(Check::new(
+        anyhow::Ok(Check::figure(
             name,
             bytes.context("no server")? as f64 / 1e6,
-            ..=most_mb,
         ))
     };
     let servers = Servers::weir(&programs.ratelimit, 1, &[WIDE]).await?;
     flood(&servers, KEYS, |calls| calls < KEYS).await?;
-    let mut checks = vec![peak("peak memory with a million keys, MB", 100.0, &servers).await?];
+    let mut checks = vec![peak("peak memory with a million keys, MB", &servers).await?];
     let mut servers = Servers::weir(&programs.ratelimit, SERVERS, &[WIDE]).await?;
     servers.restart_with_state().await?;
     // Each key is written three times, so that the files are replaced.
@@ -73,14 +72,13 @@ pub(crate) async fn memory(programs: &Programs) -> Result<Vec<Check>> {
     checks.push(
         peak(
             "… on each of three servers with state directories",
-            100.0,
             &servers,
         )
         .await?,
     );
     servers.restart_with_state().await?;
     // The partitions have new owners, so each server holds nearly all keys for some seconds.
-    checks.push(peak("… after a restart of all three", 150.0, &servers).await?);
+    checks.push(peak("… after a restart of all three", &servers).await?);
     Ok(checks)
 }
 

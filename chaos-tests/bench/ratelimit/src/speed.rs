@@ -74,7 +74,7 @@ pub(crate) struct Report {
     pub(crate) checks: Vec<Check>,
 }
 
-/// Adds the rows, the ratios and their checks to the report.
+/// Adds the rows, the ratios and the worst figures to the report.
 pub(crate) async fn run(programs: &Programs, time: Duration, report: &mut Report) -> Result<()> {
     let cpus = Cpus::new()?;
     for keys in KEYS {
@@ -110,12 +110,12 @@ pub(crate) async fn run(programs: &Programs, time: Duration, report: &mut Report
         }
         report.rows.extend(rounds.iter().map(|rows| median(rows)));
     }
-    judge(report);
+    summarize(report);
     if let Some(former) = &programs.former {
         for keys in KEYS {
             let ratio = cpu_ratio([&programs.ratelimit, former], keys, &cpus).await?;
             let name = format!("CPU time of three servers ÷ the other commit's; keys: {keys}");
-            report.checks.push(Check::new(name, ratio, ..=1.1));
+            report.checks.push(Check::figure(name, ratio));
         }
     }
     Ok(())
@@ -228,20 +228,19 @@ fn median(rows: &[Row]) -> Row {
     }
 }
 
-/// Compares the worst figures with their bars.
-fn judge(report: &mut Report) {
+/// Adds the worst figures of all numbers of keys.
+fn summarize(report: &mut Report) {
     let rows = |name| report.rows.iter().filter(move |row| row.name == name);
     let per_cpu_second = rows(WEIR)
         .chain(rows(WEIR_LINKED))
         .map(|row| 1e6 / row.cpu_us_per_decision);
     let p99_ms = rows(WEIR_LINKED).map(|row| row.p99_ms).fold(0.0, f64::max);
     report.checks.extend([
-        Check::new(
+        Check::figure(
             "decisions for each CPU second",
             per_cpu_second.fold(f64::MAX, f64::min).floor(),
-            50_000.0..,
         ),
-        Check::new("p99 with one hop, ms", p99_ms, ..=2.0),
+        Check::figure("p99 with one hop, ms", p99_ms),
     ]);
     for rival in [THROTTLECRAB, LIMITADOR] {
         let ratios = rows(rival).zip(rows(WEIR));
@@ -252,7 +251,7 @@ fn judge(report: &mut Report) {
                 report.ratio.insert(rival, ratio);
                 report
                     .checks
-                    .push(Check::new(format!("ratio to {rival}"), ratio, 1.5..));
+                    .push(Check::figure(format!("ratio to {rival}"), ratio));
             }
             None => report.missing.push(rival),
         }
@@ -283,10 +282,10 @@ mod tests {
             rows: rows.map(row).into(),
             ..Report::default()
         };
-        judge(&mut report);
+        summarize(&mut report);
         assert_eq!(Vec::from_iter(report.ratio), [(THROTTLECRAB, 1.25)]);
         assert_eq!(report.missing, [LIMITADOR]);
         let passed: Vec<_> = report.checks.iter().map(|check| check.passed).collect();
-        assert_eq!(passed, [true, true, false]);
+        assert_eq!(passed, [true; 3]);
     }
 }

@@ -1,4 +1,7 @@
-//! Figures and their bars.
+//! Figures, and the ranges of those that can be wrong.
+//!
+//! Only results and counts of instructions have a range. Times, ratios and memory vary with the machine, so they are
+//! printed and never fail a run.
 
 use std::{
     fmt,
@@ -37,6 +40,11 @@ impl Check {
         check
     }
 
+    /// Returns a figure without a bar.
+    pub fn figure(name: impl Into<String>, measured: f64) -> Self {
+        Self::new(name, measured, ..)
+    }
+
     /// Checks a figure that must be zero.
     pub fn none(name: impl Into<String>, measured: f64) -> Self {
         Self::new(name, measured, 0.0..=0.0)
@@ -64,15 +72,15 @@ pub fn median(figures: impl Iterator<Item = f64>) -> f64 {
 pub struct Checks {
     checks: Vec<Check>,
     #[serde(skip)]
-    has_bars: bool,
+    is_full: bool,
 }
 
 impl Checks {
-    /// Begins a list. Without bars, it has only guarantees.
-    pub const fn new(has_bars: bool) -> Self {
+    /// Begins a list. That of the short form has only guarantees.
+    pub const fn new(is_full: bool) -> Self {
         Self {
             checks: Vec::new(),
-            has_bars,
+            is_full,
         }
     }
 
@@ -81,16 +89,16 @@ impl Checks {
         self.checks.push(Check::new(name, measured, range));
     }
 
-    /// Checks a figure that needs a release build and a quiet machine.
-    pub fn bar(&mut self, name: &str, measured: f64, range: impl RangeBounds<f64>) {
-        if self.has_bars {
+    /// Checks a count that needs a release build and the sizes of the full form, but no fast machine.
+    pub fn bound(&mut self, name: &str, measured: f64, range: impl RangeBounds<f64>) {
+        if self.is_full {
             self.guarantee(name, measured, range);
         }
     }
 
     /// Adds a figure that has no bar.
     pub fn show(&mut self, name: &str, measured: f64) {
-        self.bar(name, measured, ..);
+        self.bound(name, measured, ..);
     }
 
     /// Returns true if all figures are in their ranges.
@@ -108,5 +116,24 @@ impl fmt::Display for Checks {
         self.checks
             .iter()
             .try_for_each(|check| writeln!(f, "{check}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_guarantees_and_bounds_fail_a_run() {
+        for is_full in [false, true] {
+            let mut checks = Checks::new(is_full);
+            checks.show("a time", f64::INFINITY);
+            checks.show("a ratio", f64::NAN);
+            assert!(checks.has_passed());
+            checks.bound("instructions", 2.0, ..=1.0);
+            assert_eq!(checks.has_passed(), !is_full);
+            checks.guarantee("wrong counts", 1.0, ..=0.0);
+            assert!(!checks.has_passed());
+        }
     }
 }

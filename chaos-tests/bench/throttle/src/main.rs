@@ -22,7 +22,7 @@ use crate::{overload::Bench, proxies::Proxy, report::Report};
 /// Overload a service with 8 workers behind the gate and its rivals, and compare what it still does
 ///
 /// All scenarios take 25 minutes. All traffic stays on loopback. The exit status is 1 if one of Weir's
-/// figures misses its bar.
+/// results is wrong.
 ///
 /// Example: cargo xtask bench throttle --scenarios ramp --ramp-seconds 20 --plot goodput.svg
 #[derive(Debug, Parser)]

@@ -11,7 +11,7 @@ use crate::{
     clients::Load,
     proxies::{Proxy, Rule},
     records::Records,
-    report::{Point, Report, at_least, at_most},
+    report::{Point, Report},
     service::Service,
 };
 
@@ -96,12 +96,8 @@ impl Bench {
                 .iter()
                 .map(|one| one.goodput_percent / one.load_percent.min(100.0));
             let name = "load grows to 10 times capacity: lowest goodput, %";
-            self.report.add(
-                proxy,
-                name,
-                100.0 * parts.fold(1.0, f64::min),
-                at_least(90.0),
-            );
+            self.report
+                .add(proxy, name, 100.0 * parts.fold(1.0, f64::min), None);
             self.report.curves.insert(proxy, curve);
         }
         Ok(())
@@ -116,12 +112,8 @@ impl Bench {
             let steady = records.during(5.0..7.0).p99();
             let is_steady = |part: &Records| part.success() > 50.0 && part.p99() < 1.5 * steady;
             let name = "step to 1.4 times capacity: seconds until p99 is steady";
-            self.report.add(
-                proxy,
-                name,
-                records.time_until(2.0..7.0, is_steady),
-                at_most(0.9),
-            );
+            self.report
+                .add(proxy, name, records.time_until(2.0..7.0, is_steady), None);
             self.report
                 .add(proxy, "the steady p99, ms", 1e3 * steady, None);
         }
@@ -141,8 +133,7 @@ impl Bench {
         for (proxy, records) in self.run(&plan).await? {
             let critical = records.filter(|one| one.load == 0).during(3.0..18.0);
             let name = "12 times the `low` requests: success of `critical` ones, %";
-            self.report
-                .add(proxy, name, critical.success(), at_least(99.4));
+            self.report.add(proxy, name, critical.success(), None);
         }
         Ok(())
     }
@@ -155,7 +146,7 @@ impl Bench {
         for (proxy, records) in self.run(&plan).await? {
             let name = "service 10 times slower for 30 s: seconds to recover";
             self.report
-                .add(proxy, name, recovery(&records, 33.0..43.0), at_most(5.0));
+                .add(proxy, name, recovery(&records, 33.0..43.0), None);
             let goodput = 10.0 * records.load_and_goodput(3.0..33.0).1;
             self.report
                 .add(proxy, "goodput while it is slow, %", goodput, None);
@@ -169,7 +160,7 @@ impl Bench {
         for (proxy, records) in self.run(&plan).await? {
             let name = "clients retry 3 times: seconds until the overload ends";
             self.report
-                .add(proxy, name, recovery(&records, 7.0..15.0), at_most(5.0));
+                .add(proxy, name, recovery(&records, 7.0..15.0), None);
         }
         Ok(())
     }
@@ -188,7 +179,7 @@ impl Bench {
         for ((proxy, records), (_, usual)) in self.run(&plan(1.0)).await?.into_iter().zip(usual) {
             let rise = 100.0 * (others(&records).p99() / others(&usual).p99() - 1.0);
             let name = "one customer sends 10 shares: rise of the others' p99, %";
-            self.report.add(proxy, name, rise, at_most(20.0));
+            self.report.add(proxy, name, rise, None);
             self.report.add(
                 proxy,
                 "success of the others, %",

@@ -30,12 +30,8 @@ pub(crate) struct Point {
     pub(crate) p99_ms: f64,
 }
 
-/// The bar of a figure.
+/// The range of a result that can be wrong. Times and ratios have none.
 pub(crate) type Bar = Option<RangeInclusive<f64>>;
-
-pub(crate) const fn at_least(least: f64) -> Bar {
-    Some(least..=f64::INFINITY)
-}
 
 pub(crate) const fn at_most(most: f64) -> Bar {
     Some(f64::NEG_INFINITY..=most)
@@ -110,7 +106,6 @@ impl fmt::Display for Report {
         for row in &self.rows {
             let bar = match row.bar.clone().map(RangeInclusive::into_inner) {
                 None => String::new(),
-                Some((least, f64::INFINITY)) => format!("at least {least}"),
                 Some((f64::NEG_INFINITY, most)) => format!("at most {most}"),
                 Some((exact, _)) => exact.to_string(),
             };

@@ -15,7 +15,7 @@ use crate::{
 
 /// Name of the scenario with random faults.
 const RANDOM: &str = "random";
-/// Name of the scenario that runs only on request, since its bars are for optimised daemons.
+/// Name of the scenario that runs only on request, since its figures are for optimised daemons.
 const BAN_FIGURES: &str = "ban-figures";
 
 pub(super) fn run(chaos: &Chaos) -> Result<bool> {

@@ -1,4 +1,4 @@
-//! The bars that scenarios, the benchmark and the demonstration share.
+//! The bars that scenarios and the demonstration share.
 
 use std::time::Duration;
 

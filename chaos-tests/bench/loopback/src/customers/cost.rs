@@ -34,11 +34,11 @@ enum Variant {
     AccessLog,
 }
 
-/// The variants beside the plain one, with their bars in percent.
-const COMPARED: [(Variant, &str, Option<f64>); 3] = [
-    (Variant::Minimum, "a minimum", Some(15.0)),
-    (Variant::Customers, "overrides and usage records", Some(3.0)),
-    (Variant::AccessLog, "the access log", None),
+/// The variants beside the plain one, with the recorded bounds of the instructions that they add to a request.
+const COMPARED: [(Variant, &str, f64); 3] = [
+    (Variant::Minimum, "a minimum", 5_000.0),
+    (Variant::Customers, "overrides and usage records", 2_300.0),
+    (Variant::AccessLog, "the access log", 5_300.0),
 ];
 
 pub(super) fn run(arguments: &Arguments, checks: &mut Checks) -> Result<()> {
@@ -50,14 +50,12 @@ pub(super) fn run(arguments: &Arguments, checks: &mut Checks) -> Result<()> {
     let plain = gate(programs, Variant::Plain, backend.port, false)?.0;
     let base = instructions(programs, Variant::Plain, backend.port)?;
     checks.show("instructions of a plain request", base);
-    for (variant, name, bar) in COMPARED {
+    for (variant, name, most_added) in COMPARED {
         cpus.pin(1)?;
-        let added = 100.0 * (instructions(programs, variant, backend.port)? / base - 1.0);
-        let figure = format!("instructions added by {name}, %");
-        match bar {
-            Some(bar) => checks.bar(&figure, added, ..=bar),
-            None => checks.show(&figure, added),
-        }
+        let added = instructions(programs, variant, backend.port)? - base;
+        let figure = format!("instructions added by {name}");
+        checks.show(&format!("{figure}, %"), 100.0 * added / base);
+        checks.bound(&figure, added, ..=most_added);
         let other = gate(programs, variant, backend.port, false)?.0;
         cpus.pin(0)?;
         checks.show(

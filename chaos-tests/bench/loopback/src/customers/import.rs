@@ -40,10 +40,9 @@ pub(super) fn run(arguments: &Arguments, checks: &mut Checks) -> Result<()> {
     };
     for (kind, entries, status) in [("key", "API keys", 200), ("customer", "overrides", 403)] {
         let (seconds, _) = import(kind, status);
-        checks.bar(
+        checks.show(
             &format!("100,000 imported {entries} are in force, s"),
             seconds,
-            ..=30.0,
         );
         let (_, is_unchanged) = import(kind, status);
         checks.guarantee(

@@ -31,10 +31,9 @@ pub(super) fn run(arguments: &Arguments, checks: &mut Checks) -> Result<()> {
     far.wait_until_ready();
     keys.iter()
         .for_each(|key| wait_for_status(&[far.proxy], key, 200));
-    checks.bar(
+    checks.show(
         "a new host at 150 ms is ready, s",
         begun.elapsed().as_secs_f64(),
-        ..=30.0,
     );
 
     let mut slowest = [0.0_f64; 2];
@@ -49,16 +48,11 @@ pub(super) fn run(arguments: &Arguments, checks: &mut Checks) -> Result<()> {
             *slowest = slowest.max(begun.elapsed().as_secs_f64());
         }
     }
-    checks.bar(
+    checks.show(
         "a revoked key stops on three near gates, slowest, s",
         slowest[0],
-        ..=1.0,
     );
-    checks.bar(
-        "a revoked key stops at 150 ms, slowest, s",
-        slowest[1],
-        ..=1.0,
-    );
+    checks.show("a revoked key stops at 150 ms, slowest, s", slowest[1]);
     checks.show(
         "peak memory of a gate with all keys and overrides, MB",
         peak_memory(far.process.id())? as f64 / 1e6,

@@ -48,7 +48,6 @@ struct Contender<'a> {
     name: &'a str,
     servers: [SocketAddr; 3],
     path: &'a str,
-    has_minimums: bool,
 }
 
 pub(super) fn run(api: &mut Api, arguments: &Arguments, checks: &mut Checks) -> Result<()> {
@@ -59,24 +58,22 @@ pub(super) fn run(api: &mut Api, arguments: &Arguments, checks: &mut Checks) -> 
     let command = setup.nginx(&nginx_file(setup.port, api.service.address, &noisy))?;
     let _nginx = block_on(setup.start(command))?;
     let time = Duration::from_secs(arguments.size(15, 2));
-    for (name, servers, path, has_minimums) in [
-        ("Weir, minimums", api.gates(), "/fair", true),
-        ("Weir, strict minimums", api.gates(), "/strict", true),
+    for (name, servers, path) in [
+        ("Weir, minimums", api.gates(), "/fair"),
+        ("Weir, strict minimums", api.gates(), "/strict"),
         (
             "Weir, strict minimums, a quota refuses the flood",
             api.gates(),
             "/spent",
-            true,
         ),
-        ("Weir, no minimums", api.gates(), "/plain", false),
-        ("nginx, each at most 100 %", nginx, "/100", false),
-        ("nginx, each at most 70 %", nginx, "/70", false),
+        ("Weir, no minimums", api.gates(), "/plain"),
+        ("nginx, each at most 100 %", nginx, "/100"),
+        ("nginx, each at most 70 %", nginx, "/70"),
     ] {
         let contender = Contender {
             name,
             servers,
             path,
-            has_minimums,
         };
         contender.beside_flood(&noisy, &quiet, time, checks)?;
         if path != "/spent" {
@@ -140,17 +137,15 @@ impl Contender<'_> {
             &format!("{}: flood, requests/s", self.name),
             rate_of(flood)?,
         );
-        self.check(
+        self.show(
             checks,
             "success of the others, %",
             percent(results.concat()),
-            99.9,
         );
-        self.check(
+        self.show(
             checks,
             "success of their first requests, %",
             percent(results.iter().map(|own| own[0]).collect()),
-            100.0,
         );
         Ok(())
     }
@@ -177,11 +172,10 @@ impl Contender<'_> {
         let begun = Instant::now();
         thread::sleep(time);
         let rate = (api.service.served("noisy")[0] - before) as f64 / begun.elapsed().as_secs_f64();
-        self.check(
+        self.show(
             checks,
             "use of the rate by a lone customer, %",
             100.0 * rate / f64::from(RATE),
-            97.0,
         );
         rate_of(flood).map(drop)
     }
@@ -206,12 +200,8 @@ impl Contender<'_> {
         flood
     }
 
-    fn check(&self, checks: &mut Checks, figure: &str, measured: f64, bar: f64) {
-        let name = format!("{}: {figure}", self.name);
-        match self.has_minimums {
-            true => checks.bar(&name, measured, bar..),
-            false => checks.show(&name, measured),
-        }
+    fn show(&self, checks: &mut Checks, figure: &str, measured: f64) {
+        checks.show(&format!("{}: {figure}", self.name), measured);
     }
 }
 

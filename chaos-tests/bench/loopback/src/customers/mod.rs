@@ -18,7 +18,7 @@ use self::api::Api;
 /// Measure minimums beside nginx, and overrides, usage records and API keys
 ///
 /// All programs run in a network namespace that has only loopback. The exit status is 1 if a guarantee is broken,
-/// or a figure misses its bar.
+/// or a count of instructions exceeds its bound.
 ///
 /// Example: cargo xtask bench customers --parts minimums,usage
 #[derive(Debug, Args)]

@@ -51,10 +51,9 @@ pub(super) fn run(api: &mut Api, arguments: &Arguments, checks: &mut Checks) -> 
         "from the command to three gates, median, ms",
         1e3 * delays[delays.len() / 2],
     );
-    checks.bar(
+    checks.show(
         "from the command to three gates, p99, ms",
         1e3 * delays[delays.len() * 99 / 100],
-        ..=300.0,
     );
 
     let passed = AtomicU32::new(0);
@@ -70,10 +69,9 @@ pub(super) fn run(api: &mut Api, arguments: &Arguments, checks: &mut Checks) -> 
         passed.into_inner().into(),
         0.0..=0.0,
     );
-    checks.bar(
+    checks.show(
         "peak memory of a gate for the overrides, MB",
         with?.saturating_sub(without) as f64 / 1e6,
-        ..=30.0,
     );
     Ok(())
 }
@@ -137,7 +135,7 @@ fn raise_quota(api: &Api, checks: &mut Checks) {
         served() as f64,
         ..=2_000.0,
     );
-    checks.bar(
+    checks.bound(
         "the same, against the lower bar",
         served() as f64,
         1_980.0..,

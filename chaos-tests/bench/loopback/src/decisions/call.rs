@@ -32,6 +32,8 @@ pub(super) fn requests(quota: u32, promise: &str) -> String {
 pub(super) enum Dialect {
     Take,
     ClThrottle,
+    /// A counter without a limit or an end, which is the least that Redis can do for a call.
+    Incr,
     Increx,
     /// The script of rate-limiter-flexible, which Redis has loaded under this hash.
     Script(String),
@@ -78,6 +80,7 @@ impl Call {
         let line = match &dialect {
             Dialect::Take => format!("WEIR.TAKE send phone {key}"),
             Dialect::ClThrottle => format!("CL.THROTTLE {key} {} 1 {TOKEN_S}", limit - 1),
+            Dialect::Incr => format!("INCR {key}"),
             Dialect::Increx => format!("INCREX {key} UBOUND {limit} EX {MONTH_S} ENX"),
             Dialect::Script(hash) => {
                 format!("EVALSHA {hash} 1 {key} 1 {MONTH_S} {limit} {MONTH_S}")
@@ -119,7 +122,9 @@ impl Call {
             (Dialect::ClThrottle, 5) => (first == 0, reply.number(2)?),
             (Dialect::Throttlecrab, 5) => (first == 1, reply.number(2)?),
             (Dialect::Increx, 2) => (reply.number(1)? == 1, self.limit - first),
-            (Dialect::Script(_), 2) => (first <= self.limit, self.limit - first),
+            (Dialect::Incr, 1) | (Dialect::Script(_), 2) => {
+                (first <= self.limit, self.limit - first)
+            }
             _ => bail!("{reply} is unexpected"),
         };
         if !is_admitted {

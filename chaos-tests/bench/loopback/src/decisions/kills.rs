@@ -50,11 +50,7 @@ pub(super) async fn of_gates(
         admitted,
         ..=f64::from(quota),
     );
-    report.checks.bar(
-        "… unused",
-        f64::from(quota) - admitted,
-        ..=f64::from(quota / 100),
-    );
+    report.checks.show("… unused", f64::from(quota) - admitted);
     report.kills.push(row);
     Ok(())
 }

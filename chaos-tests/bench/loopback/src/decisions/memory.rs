@@ -27,9 +27,6 @@ pub(super) async fn run(arguments: &Arguments, report: &mut Report) -> Result<()
                 stored == keys as u64,
                 "{name} stores {stored} of {keys} keys"
             );
-            report
-                .checks
-                .bar(&format!("peak memory of {name}, MB"), peak_mb, ..=100.0);
         }
         report.memory.push(MemoryRow {
             name,

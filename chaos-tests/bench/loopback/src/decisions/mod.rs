@@ -23,8 +23,7 @@ use self::{report::Report, servers::Contender};
 
 /// Measure the calls of applications: speed and memory beside Redis and throttlecrab, and limits under kills
 ///
-/// All programs run in a network namespace that has only loopback. The exit status is 1 if a guarantee is broken,
-/// or a figure misses its bar.
+/// All programs run in a network namespace that has only loopback. The exit status is 1 if a guarantee is broken.
 ///
 /// Example: cargo xtask bench decisions --parts cpu --servers weir,redis-increx --rounds 1
 #[derive(Debug, Args)]

@@ -1,10 +1,10 @@
 //! Redis as a rival: alone, with a library's script, and with a replica and Sentinel.
 
-use std::process::Command;
+use std::{os::unix::fs::symlink, path::PathBuf, process::Command};
 
 use anyhow::{Context as _, Result};
 use nix::sys::signal::Signal;
-use weir_bench_servers::{Programs, Server, Setup, wait_until};
+use weir_bench_servers::{Programs, Server, Setup, command, wait_until};
 use weir_testkit::Ran;
 
 use super::connection::Connection;
@@ -14,6 +14,8 @@ const GROUP: &str = "quota";
 /// Sentinel's default of 30 s would only make the trial longer. With a time below its second between pings, it
 /// takes healthy servers for dead.
 const DOWN_AFTER_MS: u32 = 1_500;
+/// Debian's program among the tools. Its name decides what it does, so a link makes it the server.
+const DEBIAN_PROGRAM: &str = "redis-tools/usr/bin/redis-check-rdb";
 /// Prints the script that the library registers with its Redis client.
 const PRINT_SCRIPT: &str = "
     const { RateLimiterRedis } = require('rate-limiter-flexible');
@@ -30,11 +32,25 @@ pub(super) async fn start(setup: Setup<'_>, settings: &str) -> Result<Server> {
     .await
 }
 
-async fn launch(setup: Setup<'_>, program: &str, settings: &str) -> Result<Server> {
+/// Starts such a server with Debian's program.
+pub(super) async fn start_of_debian(setup: Setup<'_>, programs: &Programs) -> Result<Server> {
+    let file = configure(&setup, "save ''")?;
+    let program = file.with_file_name("redis-server");
+    symlink(programs.tools.join(DEBIAN_PROGRAM), &program)?;
+    let mut server = command(&program);
+    server.arg(file);
+    setup.start(server).await
+}
+
+fn configure(setup: &Setup<'_>, settings: &str) -> Result<PathBuf> {
     setup.write(
         "redis.conf",
         format!("bind 127.0.0.1\nport {}\n{settings}\n", setup.port),
-    )?;
+    )
+}
+
+async fn launch(setup: Setup<'_>, program: &str, settings: &str) -> Result<Server> {
+    configure(&setup, settings)?;
     let command = setup.tool(&format!("redis/bin/{program}"), "redis.conf");
     setup.start(command).await
 }

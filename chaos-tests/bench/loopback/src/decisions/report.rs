@@ -20,10 +20,10 @@ pub(super) struct Report {
 }
 
 impl Report {
-    /// Begins a report. Without bars, it checks only guarantees.
-    pub(super) fn new(has_bars: bool) -> Self {
+    /// Begins a report. That of the short form has only guarantees among its checks.
+    pub(super) fn new(is_full: bool) -> Self {
         Self {
-            checks: Checks::new(has_bars),
+            checks: Checks::new(is_full),
             ..Self::default()
         }
     }

@@ -32,10 +32,16 @@ pub(super) enum Contender {
     WeirFleet,
     /// Three gates of a fleet, a strict quota
     WeirFleetStrict,
+    /// Redis, a bare INCR
+    RedisIncr,
     /// Redis, INCREX
     RedisIncrex,
     /// Redis, the script of rate-limiter-flexible
     RedisScript,
+    /// Debian's Redis 7.0, a bare INCR
+    Redis7Incr,
+    /// Debian's Redis 7.0, the script of rate-limiter-flexible
+    Redis7Script,
     /// throttlecrab-server, THROTTLE
     ThrottlecrabServer,
 }
@@ -80,18 +86,24 @@ impl Servers {
         let host = || Self::Host(Fleet::of_size(&requests("strict"), configure).into());
         let fleet = |promise| Self::Fleet(Fleet::start(&requests(promise), configure).into());
         let rival = || cpus.pin(SERVER_CPU).and_then(|()| Setup::new(programs));
+        let redis = async || match contender {
+            Contender::Redis7Incr | Contender::Redis7Script => {
+                redis::start_of_debian(rival()?, programs).await
+            }
+            _ => redis::start(rival()?, "").await,
+        };
         let (servers, dialect) = match contender {
             Contender::Weir => (alone()?, Dialect::Take),
             Contender::WeirStrict => (host(), Dialect::Take),
             Contender::WeirClThrottle => (alone()?, Dialect::ClThrottle),
             Contender::WeirFleet => (fleet("elastic"), Dialect::Take),
             Contender::WeirFleetStrict => (fleet("strict"), Dialect::Take),
-            Contender::RedisIncrex => (
-                Self::Rival(redis::start(rival()?, "").await?),
-                Dialect::Increx,
-            ),
-            Contender::RedisScript => {
-                let server = redis::start(rival()?, "").await?;
+            Contender::RedisIncr | Contender::Redis7Incr => {
+                (Self::Rival(redis().await?), Dialect::Incr)
+            }
+            Contender::RedisIncrex => (Self::Rival(redis().await?), Dialect::Increx),
+            Contender::RedisScript | Contender::Redis7Script => {
+                let server = redis().await?;
                 let hash = redis::load_script(programs, &server).await?;
                 (Self::Rival(server), Dialect::Script(hash))
             }

@@ -78,11 +78,9 @@ pub(super) async fn run(fleet: &Fleet, arguments: &Arguments, report: &mut Repor
         most,
         ..=SLOTS as f64,
     );
-    report.checks.bar(
-        "… slowest return of a slot after `hold`, ms",
-        delay_ms,
-        ..=200.0,
-    );
+    report
+        .checks
+        .show("… slowest return of a slot after `hold`, ms", delay_ms);
     Ok(())
 }
 

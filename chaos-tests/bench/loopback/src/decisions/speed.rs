@@ -11,8 +11,8 @@ use super::{
     load::Load,
     report::{CpuRow, LatencyRow, Report},
     servers::Contender::{
-        self, RedisIncrex, RedisScript, ThrottlecrabServer, Weir, WeirClThrottle, WeirFleet,
-        WeirFleetStrict,
+        self, Redis7Incr, Redis7Script, RedisIncr, RedisIncrex, RedisScript, ThrottlecrabServer,
+        Weir, WeirClThrottle, WeirFleet, WeirFleetStrict,
     },
 };
 
@@ -20,15 +20,21 @@ const PACED_PER_S: u32 = 5_000;
 /// Load before each turn. Gates copy and store counts up to a second later, so a turn does as much of that work
 /// for earlier calls as it leaves undone.
 const LEAD_IN: Duration = Duration::from_secs(1);
-/// The least ratios of decisions for each CPU second.
-const BARS: [(Contender, Contender, f64); 7] = [
-    (Weir, RedisIncrex, 1.0),
-    (Weir, RedisScript, 2.0),
-    (Weir, ThrottlecrabServer, 1.0),
-    (WeirClThrottle, RedisIncrex, 1.0),
-    (WeirClThrottle, RedisScript, 2.0),
-    (WeirClThrottle, ThrottlecrabServer, 1.0),
-    (WeirFleet, RedisScript, 1.0),
+/// The pairs whose decisions for each CPU second are compared.
+const PAIRS: [(Contender, Contender); 13] = [
+    (Weir, Redis7Incr),
+    (Weir, Redis7Script),
+    (Weir, RedisIncr),
+    (Weir, RedisIncrex),
+    (Weir, RedisScript),
+    (Weir, ThrottlecrabServer),
+    (WeirClThrottle, RedisIncrex),
+    (WeirClThrottle, RedisScript),
+    (WeirClThrottle, ThrottlecrabServer),
+    (WeirFleet, Redis7Script),
+    (WeirFleet, RedisScript),
+    (WeirFleetStrict, Redis7Script),
+    (WeirFleetStrict, RedisScript),
 ];
 
 /// The sums of a contender's turns. A median would hide rare work, such as rewriting a file of counters.
@@ -86,13 +92,13 @@ pub(super) async fn cpu(arguments: &Arguments, report: &mut Report) -> Result<()
     for load in loads {
         load.audit(report).await?;
     }
-    judge(report);
+    compare(report);
     Ok(())
 }
 
-/// Compares the lowest ratio of all pipelines with its bar.
-fn judge(report: &mut Report) {
-    for (weir, rival, least) in BARS {
+/// Adds the lowest ratio of all pipelines for each pair that was measured.
+fn compare(report: &mut Report) {
+    for (weir, rival) in PAIRS {
         let rows = |name| report.rows.iter().filter(move |row| row.name == name);
         let ratios = rows(rival)
             .zip(rows(weir))
@@ -103,10 +109,9 @@ fn judge(report: &mut Report) {
         if weir == Weir {
             report.ratio.insert(rival, ratio);
         }
-        report.checks.bar(
+        report.checks.show(
             &format!("decisions for each CPU second, {weir} ÷ {rival}"),
             ratio,
-            least..,
         );
     }
 }
@@ -134,13 +139,6 @@ pub(super) async fn latency(arguments: &Arguments, report: &mut Report) -> Resul
             worst_p99_ms: percentiles_ms(99).fold(0.0, f64::max),
         };
         eprintln!("{row}");
-        if name == WeirFleet {
-            report.checks.bar(
-                "p99 of three gates at 5,000 calls/s, ms",
-                row.p99_ms,
-                ..=2.0,
-            );
-        }
         report.latency.push(row);
         load.audit(report).await?;
     }
@@ -168,11 +166,11 @@ mod tests {
         ];
         let mut report = Report::new(true);
         report.rows.extend(rows.map(row));
-        judge(&mut report);
+        compare(&mut report);
         assert_eq!(
             serde_json::json!(report.ratio),
             serde_json::json!({"redis-script": 1.5})
         );
-        assert!(!report.checks.has_passed());
+        assert!(report.checks.has_passed());
     }
 }

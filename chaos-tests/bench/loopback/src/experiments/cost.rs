@@ -1,6 +1,6 @@
 //! The instructions of a request whose header is a flag, against those of one whose header is fixed text.
 //!
-//! The bar is for the worker's thread, which does all that a request waits for. The other threads store the rows and
+//! The bound is for the worker's thread, which does all that a request waits for. The other threads store the rows and
 //! judge. Most of their work goes by the clock, so it is shown for a second.
 
 use std::{slice, thread, time::Duration};
@@ -21,16 +21,25 @@ pub(super) fn run(checks: &mut Checks) -> Result<()> {
     let [base, timers, _] =
         instructions(&with_flag.replace("{flag:checkout}", "classic"), false, 10)?;
     checks.show("instructions of a request with a fixed header", base);
-    for (case, has_experiment, requests_per_user) in [
-        ("a flag", false, 10),
-        ("a flag in an experiment, 10 requests a user", true, 10),
-        ("a flag in an experiment, only new users", true, 1),
+    for (case, has_experiment, requests_per_user, most_added) in [
+        ("a flag", false, 10, 500.0),
+        (
+            "a flag in an experiment, 10 requests a user",
+            true,
+            10,
+            2_200.0,
+        ),
+        ("a flag in an experiment, only new users", true, 1, 2_500.0),
     ] {
         let [request, second, rate] = instructions(&with_flag, has_experiment, requests_per_user)?;
-        checks.bar(
+        checks.show(
             &format!("{case}: instructions added to a request, %"),
             100.0 * (request / base - 1.0),
-            ..=5.0,
+        );
+        checks.bound(
+            &format!("{case}: instructions added to a request"),
+            request - base,
+            ..=most_added,
         );
         checks.show(
             &format!("{case}: millions added to a second of the other threads"),

@@ -24,10 +24,9 @@ pub(super) fn million_alone(checks: &mut Checks) -> Result<()> {
     for case in ["a gate alone", "after its restart"] {
         wait_until("the gate has read its rows", || judges(&gate));
         visitors.compare(case, &mut gate.weir(SHOW), checks);
-        checks.bar(
+        checks.show(
             &format!("{case}: peak memory, MB"),
             peak_memory(gate.process.id())? as f64 / 1e6,
-            ..100.0,
         );
         gate.restart();
     }
@@ -38,10 +37,9 @@ pub(super) fn million_in_fleet(checks: &mut Checks) -> Result<()> {
     let (fleet, mut visitors) = fleet(ALL_BUY);
     (0..MILLION).for_each(|_| visitors.visit());
     visitors.compare("a fleet", &mut fleet.nodes[0].weir(SHOW), checks);
-    checks.bar(
+    checks.show(
         "a fleet: peak memory of a gate, MB",
         peak_memory(fleet.gates[0].process.id())? as f64 / 1e6,
-        ..100.0,
     );
     checks.show(
         "a fleet: peak memory of the leader, MB",

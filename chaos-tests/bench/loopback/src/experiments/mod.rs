@@ -10,7 +10,8 @@ use weir_bench_servers::Checks;
 
 /// Measure A/B tests: exact counts under failures, memory, and the cost of a flag
 ///
-/// All programs run in a network namespace that has only loopback. The exit status is 1 if a figure misses its bar.
+/// All programs run in a network namespace that has only loopback. The exit status is 1 if a result is wrong, or a count
+/// of instructions exceeds its bound.
 ///
 /// Example: cargo xtask bench experiments --parts leader,reloads
 #[derive(Debug, Args)]

@@ -22,6 +22,8 @@ const RATE: f64 = 1_000.0;
 const PAUSE: Duration = REFRESH.saturating_mul(6);
 /// The pause of the console's script between two requests for its page.
 const REFRESH: Duration = Duration::from_secs(3);
+/// The recorded bound of the instructions that the views add to a request.
+const MAX_ADDED_INSTRUCTIONS: f64 = 1_200.0;
 
 struct Case {
     name: &'static str,
@@ -72,10 +74,14 @@ pub(super) fn run(against: Option<&Path>, checks: &mut Checks) -> Result<()> {
             &format!("instructions added to {}, uncorrected, %", case.name),
             added(|cost| cost.counted),
         );
-        checks.bar(
+        checks.show(
             &format!("instructions added to {}, %", case.name),
             added(|cost| cost.corrected),
-            ..=3.0,
+        );
+        checks.bound(
+            &format!("instructions added to {}", case.name),
+            watched.corrected - base.corrected,
+            ..=MAX_ADDED_INSTRUCTIONS,
         );
     }
     Ok(())

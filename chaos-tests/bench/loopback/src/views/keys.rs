@@ -41,7 +41,7 @@ pub(super) fn run(clients: u32, checks: &mut Checks) -> Result<()> {
     let errors = counts
         .iter()
         .map(|count| 100.0 * (count / f64::from(each) - 1.0).abs());
-    checks.bar(
+    checks.bound(
         "largest error of their refusals, %",
         errors.fold(0.0, f64::max),
         ..=2.0,

@@ -13,7 +13,8 @@ use weir_bench_servers::Checks;
 
 /// Measure the console in a browser, the heaviest keys, and the cost of being watched
 ///
-/// All programs run in a network namespace that has only loopback. The exit status is 1 if a figure misses its bar.
+/// All programs run in a network namespace that has only loopback. The exit status is 1 if a result is wrong, or a count
+/// of instructions exceeds its bound.
 /// With WEIR_PICTURES=DIRECTORY, the parts screen and routes save what the browser shows.
 ///
 /// Example: cargo xtask bench views --parts screen,cost

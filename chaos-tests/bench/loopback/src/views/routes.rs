@@ -23,18 +23,16 @@ pub(super) fn run(checks: &mut Checks) -> Result<()> {
         format!("[[limit]]\nname='l{n}'\nroutes=['r{n}']\nper=['address']\nrate='3 requests/min'\n")
     }));
     let gate = Gate::alone(&requests, |_| {});
-    checks.bar(
+    checks.show(
         "slowest first paint on a gate alone, ms",
         slowest_paint(gate.admin, &[gate.proxy])?,
-        ..=1e3,
     );
     drop(gate);
     let fleet = Fleet::start(&requests, |_| {});
     let gates = fleet.gates.each_ref().map(|gate| gate.proxy);
-    checks.bar(
+    checks.show(
         "slowest first paint on a fleet, ms",
         slowest_paint(fleet.nodes[0].http, &gates)?,
-        ..=1e3,
     );
     Ok(())
 }

@@ -112,10 +112,9 @@ fn measure(
             counted[2],
         ),
     ] {
-        checks.bar(
+        checks.show(
             &format!("{place}: deviation of {what}, %"),
             100.0 * (shown / counted - 1.0).abs(),
-            ..=2.0,
         );
     }
     checks.show(

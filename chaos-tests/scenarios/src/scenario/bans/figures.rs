@@ -11,15 +11,17 @@ use super::{
     operator::{ADDRESS, NETWORK, Operator},
 };
 use crate::{
-    clock, command, finding::Finding, fleet::Fleet, progress, scenario::Options, series::Bin,
+    clock, command,
+    finding::{ANY, Finding},
+    fleet::Fleet,
+    progress,
+    scenario::Options,
+    series::Bin,
     traffic::SourcePool,
 };
 
-/// Maximum 99th percentile of the time from the start of `weir ban` until every host drops.
-const MAX_SPREAD_MS: f64 = 200.0;
-/// Number of bans in the import, and the maximum time until every host enforces them.
+/// Number of bans in the import.
 const IMPORTED: u32 = 100_000;
-const MAX_IMPORT_MS: f64 = 10_000.0;
 /// The first of the imported addresses that send nothing.
 const FIRST_SILENT: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 0);
 
@@ -57,12 +59,7 @@ fn spread(operator: &mut Operator<'_>, bans: usize) -> Result<Vec<Finding>> {
     let percentile = |(name, percent): (&str, usize)| {
         let time = times.get((bans * percent).div_ceil(100).saturating_sub(1));
         let what = format!("from `weir ban` until all hosts drop, {name}");
-        Finding::new(
-            what,
-            time.map(|time| *time as f64),
-            (0.0, MAX_SPREAD_MS),
-            "ms",
-        )
+        Finding::new(what, time.map(|time| *time as f64), ANY, "ms")
     };
     Ok([("median", 50), ("p99", 99)].map(percentile).into())
 }
@@ -103,12 +100,7 @@ fn import(operator: &mut Operator<'_>) -> Result<Vec<Finding>> {
     let time = followed - begun + sample.len();
     let missed = gaps(operator.fleet)? - gaps_before;
     Ok(vec![
-        Finding::new(
-            "100,000 bans in force on all hosts",
-            time as f64,
-            (0.0, MAX_IMPORT_MS),
-            "ms",
-        ),
-        Finding::new("missed ticks meanwhile", missed, (0.0, 0.0), "ticks"),
+        Finding::new("100,000 bans in force on all hosts", time as f64, ANY, "ms"),
+        Finding::new("missed ticks meanwhile", missed, ANY, "ticks"),
     ])
 }

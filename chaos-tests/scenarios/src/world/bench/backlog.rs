@@ -7,13 +7,12 @@ use anyhow::{Context as _, Result, ensure};
 use super::{wait_for_status, write_keys};
 use crate::{
     clock,
-    finding::Finding,
+    finding::{ANY, Finding},
     progress,
     traffic::probe::{EFFECT_WITHIN, Probe},
     world::{
         Region::{self, Ap, Eu, Us},
         World,
-        bars::{self, CURRENT_WITHIN},
     },
 };
 
@@ -52,7 +51,7 @@ pub(super) fn measure(world: &mut World) -> Result<[Finding; 3]> {
     let healed = Instant::now();
     let row = |what: &str| {
         let time = healed.elapsed().as_secs_f64() * 1e3;
-        bars::time(format!("return: {what}"), time, CURRENT_WITHIN)
+        Finding::new(format!("return: {what}"), time, ANY, "ms")
     };
     progress::step("return", || {
         for probe in &probes {

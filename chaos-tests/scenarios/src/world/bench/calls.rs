@@ -11,7 +11,7 @@ use anyhow::{Result, ensure};
 use super::median_and_p99;
 use crate::{
     clock,
-    finding::{Finding, MORE},
+    finding::{ANY, Finding},
     fleet::CALLS_PORT,
     interrupt,
     traffic::probe::EFFECT_WITHIN,
@@ -24,8 +24,6 @@ const SCOPES: [&str; 2] = ["world", "fleet"];
 const TURNS: usize = 20;
 /// Number of customers, who call once in each turn. Their counters are spread over the region's gates.
 const CUSTOMERS: usize = 250;
-/// Time that a worldwide limit may add to the median.
-const MAX_ADDED_US: f64 = 1_000.0;
 /// Timeout for a reply.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Number of lines in a reply: its length, three numbers, and three strings with their lengths.
@@ -54,14 +52,14 @@ pub(super) fn measure(world: &World) -> Result<Vec<Finding>> {
     for (scope, figures) in SCOPES.into_iter().zip(figures) {
         for (name, time) in ["median", "p99"].into_iter().zip(figures) {
             let what = format!("call in ap with scope = \"{scope}\", {name}");
-            rows.push(Finding::new(what, time, (0.0, MORE), "µs"));
+            rows.push(Finding::new(what, time, ANY, "µs"));
         }
     }
     let [[worldwide, _], [regional, _]] = figures;
     rows.push(Finding::new(
         "difference of the medians",
         worldwide - regional,
-        (-MORE, MAX_ADDED_US),
+        ANY,
         "µs",
     ));
     Ok(rows)

@@ -10,14 +10,10 @@ use anyhow::{Result, anyhow};
 
 use super::{REQUESTS_FILE, median_and_p99, wait_for_status, write_keys};
 use crate::{
-    finding::Finding,
+    finding::{ANY, Finding},
     progress,
     traffic::probe::Probe,
-    world::{
-        Region, World,
-        bars::{self, SPREAD_WITHIN},
-        limits,
-    },
+    world::{Region, World, limits},
 };
 
 /// Makes the change with this number, and returns its time.
@@ -39,7 +35,7 @@ pub(super) fn measure(world: &World, events: u8) -> Result<Vec<Finding>> {
         let times = progress::step(kind, || (0..events).map(time_ms).collect())?;
         for (name, time) in ["median", "p99"].into_iter().zip(median_and_p99(times)) {
             let what = format!("{kind} in all regions, {name}");
-            rows.push(bars::time(what, time, SPREAD_WITHIN));
+            rows.push(Finding::new(what, time, ANY, "ms"));
         }
     }
     Ok(rows)

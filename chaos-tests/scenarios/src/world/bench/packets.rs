@@ -17,6 +17,6 @@ pub(super) fn measure(world: &mut World) -> Result<Vec<Finding>> {
     let mut rows = moving::measure_hops(&load)?;
     rows.push(moving::measure_sun(world, &load, 0.9)?);
     rows.extend(moving::measure_cut(world, &load)?);
-    rows.extend(load.judge()?);
-    Ok(rows)
+    let figures = rows.into_iter().map(Finding::without_bar);
+    Ok(figures.chain(load.judge()?).collect())
 }

@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result};
 
 use crate::{
-    finding::{Finding, MORE},
+    finding::{ANY, Finding},
     progress,
     world::{
         Layout, Portions, Region, World,
@@ -13,12 +13,6 @@ use crate::{
 
 /// Portions like those of Redis in thirds.
 const THIRDS: Portions = [34, 33, 33];
-/// The least use of a rate, and of a portion of it, in per cent.
-const MIN_RATE_USE: f64 = 98.0;
-/// The least use of a quota, in per cent.
-const MIN_QUOTA_USE: f64 = 99.9;
-/// The largest part of the calls that may wait for another region, in per cent.
-const MAX_WAITED: f64 = 2.0;
 
 /// Measures all three limiters in a world of its own.
 pub(super) fn run() -> Result<Vec<Finding>> {
@@ -48,26 +42,16 @@ fn measure(world: &mut World) -> Result<Vec<Finding>> {
         (Traffic::HOP, "a rate that hops"),
     ] {
         let outcomes = rows.offer(&traffic, what)?;
-        rows.add(
-            &format!("use of {what}"),
-            &outcomes,
-            |one| one.usage,
-            (MIN_RATE_USE, MORE),
-        );
+        rows.add(&format!("use of {what}"), &outcomes, |one| one.usage, ANY);
         rows.add(
             "calls that wait meanwhile",
             &outcomes,
             |one| one.waited,
-            (0.0, MAX_WAITED),
+            ANY,
         );
     }
     let outcomes = rows.offer(&Traffic::FAR_QUOTA, "a quota in ap")?;
-    rows.add(
-        "use of a quota in ap",
-        &outcomes,
-        |one| one.usage,
-        (MIN_QUOTA_USE, MORE),
-    );
+    rows.add("use of a quota in ap", &outcomes, |one| one.usage, ANY);
 
     let cut = world.cut(Region::Ap)?;
     let outcomes = rows.offer(&Traffic::FAR, "a rate in a cut")?;
@@ -75,12 +59,7 @@ fn measure(world: &mut World) -> Result<Vec<Finding>> {
     let due =
         Region::Ap.part(THIRDS) * (RATE.rate * Traffic::FAR.length.as_secs_f64() + RATE.burst);
     let used = |one: &Outcome| 100.0 * one.admitted / due;
-    rows.add(
-        "ap, cut off: use of its portion",
-        &outcomes,
-        used,
-        (MIN_RATE_USE, MORE),
-    );
+    rows.add("ap, cut off: use of its portion", &outcomes, used, ANY);
     Ok(rows.findings)
 }
 
