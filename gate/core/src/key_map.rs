@@ -1,150 +1,212 @@
 //! A map for keys, which are hashes already.
 
-use alloc::vec::Vec;
-use core::mem;
+use alloc::{collections::BTreeMap, vec, vec::Vec};
+use core::{cmp::Ordering, fmt, iter, mem};
 
 use crate::key::Key;
 
-/// The mean length of the runs at which their number doubles. At an eighth of it, their number falls again.
-const MAX_MEAN_RUN: usize = 8;
-/// The longest run that is read as a whole. Its cache lines then load at the same time.
-const MAX_SCANNED_RUN: usize = 2 * MAX_MEAN_RUN;
+/// The entries of a page. All pages have the same size, so a map that grows reuses the memory that it frees.
+const PAGE_ENTRIES: usize = 64;
+/// The mean number of entries in a run.
+const MEAN_RUN: usize = 2;
+/// The pages are written anew when one part in this number of their entries, and [`MIN_CHANGES`], were added or removed.
+const CHANGES_DIVISOR: usize = 16;
+const MIN_CHANGES: usize = 8;
 
-/// Short sorted runs, of which the bits after a key's partition select one. A lookup waits for memory about twice,
-/// where a tree waits on each level, and runs have hardly any spare room.
+/// Sorted entries without gaps, and a small tree for the latest ones. The bits after a key's partition select a short
+/// run of the sorted entries. So a lookup waits for memory about once, where a tree waits on each level.
 ///
-/// Keys that are chosen to share a run make its lookups logarithmic and its insertions linear. Finding `n` of them
-/// takes about `32 n²` hashes, even with the seed. Growth moves all entries, so keep a map for each partition if they
-/// are many.
+/// No choice of keys makes a lookup worse than logarithmic. Now and then a change moves all entries, so keep a map for
+/// each partition. In a map with several, the runs do not help.
 ///
-/// Invariants: the number of runs is 0 or a power of two, and `len` counts their entries.
-#[derive(Clone, Debug)]
-pub struct KeyMap<V> {
-    runs: Vec<Vec<(Key, V)>>,
-    len: usize,
+/// Invariants: all pages but the last are full. No key is both in `pages` and in `added`. `removed` counts the entries
+/// without a value.
+#[derive(Clone)]
+pub(crate) struct KeyMap<V> {
+    pages: Vec<Vec<(Key, Option<V>)>>,
+    /// The position of the first entry of each run, followed by the number of entries in `pages`.
+    starts: Vec<u32>,
+    added: BTreeMap<Key, V>,
+    removed: usize,
 }
 
 impl<V> Default for KeyMap<V> {
     fn default() -> Self {
         Self {
-            runs: Vec::new(),
-            len: 0,
+            pages: Vec::new(),
+            starts: Vec::new(),
+            added: BTreeMap::new(),
+            removed: 0,
         }
     }
 }
 
+/// Shows only the entries, so that a model checker takes maps with different histories for equal.
+impl<V: fmt::Debug> fmt::Debug for KeyMap<V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_map().entries(self.iter()).finish()
+    }
+}
+
 impl<V> KeyMap<V> {
-    pub(crate) const fn len(&self) -> usize {
-        self.len
+    pub(crate) fn len(&self) -> usize {
+        self.paged() - self.removed + self.added.len()
     }
 
-    pub(crate) const fn is_empty(&self) -> bool {
-        self.len == 0
+    pub(crate) fn is_empty(&self) -> bool {
+        self.len() == 0
     }
 
     pub(crate) fn get(&self, key: Key) -> Option<&V> {
-        let run = self.runs.get(self.run_of(key))?;
-        search(run, key).ok().map(|index| &run[index].1)
+        match self.position(key) {
+            Some(position) => self.entry(position).1.as_ref(),
+            None => self.added.get(&key),
+        }
     }
 
     pub(crate) fn value_mut(&mut self, key: Key) -> Option<&mut V> {
-        let number = self.run_of(key);
-        let run = self.runs.get_mut(number)?;
-        search(run, key).ok().map(|index| &mut run[index].1)
+        match self.position(key) {
+            Some(position) => self.slot(position).as_mut(),
+            None => self.added.get_mut(&key),
+        }
     }
 
     /// Adds a key, or replaces its value.
-    pub fn insert(&mut self, key: Key, value: V) {
-        if self.len >= self.runs.len() * MAX_MEAN_RUN {
-            self.rebuild();
-        }
-        let number = self.run_of(key);
-        let run = &mut self.runs[number];
-        match search(run, key) {
-            Ok(index) => run[index].1 = value,
-            Err(index) => {
-                if run.len() == run.capacity() {
-                    run.reserve_exact(2 + run.len() / 8);
-                }
-                run.insert(index, (key, value));
-                self.len += 1;
-            }
+    pub(crate) fn insert(&mut self, key: Key, value: V) {
+        if let Some(position) = self.position(key) {
+            self.removed -= usize::from(self.slot(position).replace(value).is_none());
+        } else {
+            self.added.insert(key, value);
+            self.rebuild_if_due();
         }
     }
 
     pub(crate) fn remove(&mut self, key: Key) {
-        let number = self.run_of(key);
-        if let Some(run) = self.runs.get_mut(number)
-            && let Ok(index) = search(run, key)
-        {
-            run.remove(index);
-            self.len -= 1;
-            trim(run);
+        if let Some(position) = self.position(key) {
+            self.removed += usize::from(self.slot(position).take().is_some());
+            self.rebuild_if_due();
+        } else {
+            self.added.remove(&key);
         }
     }
 
-    /// Removes the entries for which `is_kept` returns false, and frees their memory.
-    pub fn retain(&mut self, mut is_kept: impl FnMut(Key, &V) -> bool) {
-        self.len = 0;
-        for run in &mut self.runs {
-            run.retain(|(key, value)| is_kept(*key, value));
-            self.len += run.len();
-            trim(run);
+    /// Removes the entries for which `is_kept` returns false, and frees their memory if they are many.
+    pub(crate) fn retain(&mut self, mut is_kept: impl FnMut(Key, &V) -> bool) {
+        for (key, slot) in self.pages.iter_mut().flatten() {
+            self.removed += usize::from(slot.take_if(|value| !is_kept(*key, value)).is_some());
         }
-        if self.len + 1 < self.runs.len() {
-            self.rebuild();
-        }
+        self.added.retain(|key, value| is_kept(*key, value));
+        self.rebuild_if_due();
     }
 
-    /// Returns all entries. Those of one partition have the order of their keys.
-    pub fn iter(&self) -> impl Iterator<Item = (Key, &V)> {
-        self.runs.iter().flatten().map(|(key, value)| (*key, value))
+    /// Returns all entries in the order of their keys.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (Key, &V)> {
+        let paged = self.pages.iter().flatten();
+        merged(
+            paged.filter_map(|(key, slot)| Some((*key, slot.as_ref()?))),
+            self.added.iter().map(|(key, value)| (*key, value)),
+        )
     }
 
     pub(crate) fn keys(&self) -> impl Iterator<Item = Key> {
         self.iter().map(|(key, _)| key)
     }
 
-    const fn run_of(&self, Key([hash, _]): Key) -> usize {
-        (((hash << u8::BITS) as u128 * self.runs.len() as u128) >> u64::BITS) as usize
+    /// Returns the number of entries in `pages`, including the removed ones.
+    fn paged(&self) -> usize {
+        self.starts.last().map_or(0, |&end| end as usize)
     }
 
-    /// Moves the entries into the fewest runs that have room for one more.
+    fn entry(&self, position: usize) -> &(Key, Option<V>) {
+        &self.pages[position / PAGE_ENTRIES][position % PAGE_ENTRIES]
+    }
+
+    fn slot(&mut self, position: usize) -> &mut Option<V> {
+        &mut self.pages[position / PAGE_ENTRIES][position % PAGE_ENTRIES].1
+    }
+
+    /// Returns the position of a key in `pages`.
+    #[inline]
+    fn position(&self, key: Key) -> Option<usize> {
+        let run = run_of(key, self.starts.len().checked_sub(1)?);
+        let mut start = self.starts[run] as usize;
+        let mut end = self.starts[run + 1] as usize;
+        while start < end {
+            let middle = start.midpoint(end);
+            match self.entry(middle).0.cmp(&key) {
+                Ordering::Less => start = middle + 1,
+                Ordering::Equal => return Some(middle),
+                Ordering::Greater => end = middle,
+            }
+        }
+        None
+    }
+
+    fn rebuild_if_due(&mut self) {
+        let most = self.paged() / CHANGES_DIVISOR + MIN_CHANGES;
+        if self.added.len() + self.removed > most || self.is_empty() {
+            self.rebuild();
+        }
+    }
+
+    /// Moves all entries into new pages.
     #[cold]
     fn rebuild(&mut self) {
-        let Self { runs, len } = mem::take(self);
-        self.runs
-            .resize_with((len / MAX_MEAN_RUN + 1).next_power_of_two(), Vec::new);
-        for (key, value) in runs.into_iter().flatten() {
-            self.insert(key, value);
+        let length = self.len();
+        let Self { pages, added, .. } = mem::take(self);
+        let paged = pages.into_iter().flatten();
+        let mut entries = merged(
+            paged.filter_map(|(key, slot)| Some((key, slot?))),
+            added.into_iter(),
+        );
+        self.pages.reserve_exact(length.div_ceil(PAGE_ENTRIES));
+        for start in (0..length).step_by(PAGE_ENTRIES) {
+            let mut page = Vec::with_capacity(length.min(PAGE_ENTRIES));
+            let next = entries.by_ref().take(PAGE_ENTRIES.min(length - start));
+            page.extend(next.map(|(key, value)| (key, Some(value))));
+            self.pages.push(page);
+        }
+        if let Some(last) = length.checked_sub(1) {
+            let is_one_partition = self.entry(0).0.partition() == self.entry(last).0.partition();
+            self.index(if is_one_partition {
+                length.div_ceil(MEAN_RUN)
+            } else {
+                1
+            });
+        }
+    }
+
+    /// Divides the entries in `pages` into runs.
+    fn index(&mut self, runs: usize) {
+        self.starts = vec![0; runs + 1];
+        for (key, _) in self.pages.iter().flatten() {
+            self.starts[run_of(*key, runs) + 1] += 1;
+        }
+        for run in 0..runs {
+            self.starts[run + 1] += self.starts[run];
         }
     }
 }
 
-/// Returns the position of a key, or else the one at which it belongs.
-fn search<V>(run: &[(Key, V)], key: Key) -> Result<usize, usize> {
-    let number = |Key([high, low]): Key| u128::from(high) << u64::BITS | u128::from(low);
-    let is_before = |entry: &(Key, V)| number(entry.0) < number(key);
-    let index = match run.len() {
-        ..=MAX_SCANNED_RUN => run.iter().filter(|entry| is_before(entry)).count(),
-        _ => run.partition_point(is_before),
-    };
-    match run.get(index) {
-        Some((found, _)) if *found == key => Ok(index),
-        _ => Err(index),
-    }
+const fn run_of(Key([hash, _]): Key, runs: usize) -> usize {
+    (((hash << u8::BITS) as u128 * runs as u128) >> u64::BITS) as usize
 }
 
-fn trim<T>(run: &mut Vec<T>) {
-    if run.capacity() > 2 * (run.len() + 1) {
-        run.shrink_to_fit();
-    }
+/// Returns the entries of two sorted sequences in the order of their keys.
+fn merged<V>(
+    one: impl Iterator<Item = (Key, V)>,
+    other: impl Iterator<Item = (Key, V)>,
+) -> impl Iterator<Item = (Key, V)> {
+    let (mut one, mut other) = (one.peekable(), other.peekable());
+    iter::from_fn(move || match (one.peek(), other.peek()) {
+        (Some((first, _)), Some((second, _))) if first < second => one.next(),
+        (_, Some(_)) => other.next(),
+        (_, None) => one.next(),
+    })
 }
 
 #[cfg(test)]
 mod tests {
-    use alloc::collections::BTreeMap;
-
     use weir_bucket::mix;
 
     use super::*;
@@ -156,18 +218,13 @@ mod tests {
             let mut tree = BTreeMap::new();
             for step in 1..4_000 {
                 let random = mix(seed << 32 | step);
-                // These seeds put all keys into one partition, and the higher ones into few runs.
-                let is_one_partition = seed >= 8;
+                // Seeds from 8 on put all keys into one partition, and the higher ones into few runs.
                 let key = Key([mix(random % 499) >> seed, random % 2]);
                 assert_eq!(map.get(key), tree.get(&key), "seed {seed}");
+                assert_eq!(map.value_mut(key), tree.get_mut(&key), "seed {seed}");
                 if step % 1_000 == 0 {
                     map.retain(|_, value| value % 16 == 1);
                     tree.retain(|_, value| *value % 16 == 1);
-                    assert!(map.runs.len() <= map.len() + 1, "seed {seed}");
-                    assert!(
-                        !is_one_partition || map.keys().eq(tree.keys().copied()),
-                        "seed {seed}"
-                    );
                 } else if step % 4 == 0 {
                     map.remove(key);
                     tree.remove(&key);
@@ -176,6 +233,11 @@ mod tests {
                     tree.insert(key, step);
                 }
                 assert_eq!(map.len(), tree.len(), "seed {seed}");
+                assert!(map.paged() <= 2 * map.len() + MIN_CHANGES, "seed {seed}");
+                if step % 50 == 0 {
+                    let entries = tree.iter().map(|(key, value)| (*key, value));
+                    assert!(map.iter().eq(entries), "seed {seed}");
+                }
             }
         }
     }

@@ -51,7 +51,6 @@ pub use counter::Counter;
 pub use engine::{Decision, Detached, Engine, Scope, Statistics};
 pub use errand::{Demand, Errand, RegionId};
 pub use key::Key;
-pub use key_map::KeyMap;
 pub use limit::{Charge, Clearing, Limit, Outcome, Receipt, Remote, Sharing, Verdict};
 pub use links::{Output, Ticket};
 pub use message::{

@@ -20,6 +20,11 @@ const SWEEP_BUDGET: usize = 16_384;
 /// Maximum time between two sweeps of a partition, in case the wall clock jumps forward.
 const MAX_SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
+const _: () = assert!(
+    size_of::<Option<Counter>>() == 24,
+    "a counter with its key takes 40 bytes"
+);
+
 /// Counters by partition. Each partition grows by itself, so no request waits for long, and memory follows the
 /// number of keys.
 ///

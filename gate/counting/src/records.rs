@@ -39,21 +39,20 @@ pub(crate) fn decode_counter(counter: v1::Counter) -> Result<(Key, Counter), Wir
     Ok((Key([counter.key_high, counter.key_low]), state))
 }
 
-pub(crate) fn encode_records<'r>(
-    records: impl IntoIterator<Item = &'r Record>,
-) -> Vec<v1::Counter> {
-    let encode = |record: &Record| {
-        let meaning = match record.kind {
-            RecordKind::Elastic => Meaning::Elastic,
-            RecordKind::Strict => Meaning::Strict,
-            RecordKind::Mark => Meaning::Mark,
-        };
-        v1::Counter {
-            meaning: meaning.into(),
-            ..encode_counter((record.key, record.counter))
-        }
+pub(crate) fn encode_record(record: &Record) -> v1::Counter {
+    let meaning = match record.kind {
+        RecordKind::Elastic => Meaning::Elastic,
+        RecordKind::Strict => Meaning::Strict,
+        RecordKind::Mark => Meaning::Mark,
     };
-    records.into_iter().map(encode).collect()
+    v1::Counter {
+        meaning: meaning.into(),
+        ..encode_counter((record.key, record.counter))
+    }
+}
+
+pub(crate) fn encode_records(records: &[Record]) -> Vec<v1::Counter> {
+    records.iter().map(encode_record).collect()
 }
 
 pub(crate) fn decode_records(records: Vec<v1::Counter>) -> Result<Vec<Record>, WireError> {

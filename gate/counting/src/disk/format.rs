@@ -25,13 +25,17 @@ use weir_gate_core::{Key, Record};
 use weir_model::{partition::Table, time::nanos_of};
 use weir_proto::{gate::v1::Batch, partitions::whole_table};
 
-use crate::records::{decode_records, encode_records};
+use crate::records::{decode_records, encode_record};
 
 /// The start of a file, with the version of the format.
 pub(super) const HEADER: &[u8] = b"weir counters 1\n";
 const MARKER: [u8; 4] = *b"\xf7\xe1\x1e\xc0";
 /// The size of a frame's marker, length and checksum.
 const FRAME_HEAD_BYTES: u64 = 16;
+/// The number of the field `Batch.records`.
+const RECORDS_FIELD: u32 = 2;
+/// The room that a frame gets at first for each record.
+const EXPECTED_RECORD_BYTES: usize = 40;
 /// The size of a file's beginning, within which its label ends.
 const LABELLED_START_BYTES: usize = 128;
 
@@ -92,21 +96,40 @@ pub(super) fn start(length: u64) -> Vec<u8> {
     [HEADER, &frame_of(&batch)].concat()
 }
 
+/// Returns the frame of one write. It encodes the records one by one, since a list would take more memory than the frame.
 pub(super) fn frame(records: &[Record], table: Option<&Table>, unix: Duration) -> Vec<u8> {
-    frame_of(&Batch {
-        unix_ns: nanos_of(unix),
-        records: encode_records(records),
-        length: None,
-        seed_check: None,
-        table: table.map(Into::into),
+    framed(records.len() * EXPECTED_RECORD_BYTES, |content| {
+        let time = Batch {
+            unix_ns: nanos_of(unix),
+            ..Batch::default()
+        };
+        time.encode_raw(content);
+        for record in records {
+            prost::encoding::message::encode(RECORDS_FIELD, &encode_record(record), content);
+        }
+        let table = Batch {
+            table: table.map(Into::into),
+            ..Batch::default()
+        };
+        table.encode_raw(content);
     })
 }
 
 fn frame_of(batch: &Batch) -> Vec<u8> {
-    let content = batch.encode_to_vec();
+    framed(batch.encoded_len(), |content| batch.encode_raw(content))
+}
+
+/// Returns a frame with the content that `append` adds to its head.
+fn framed(expected_bytes: usize, append: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
+    const HEAD_BYTES: usize = FRAME_HEAD_BYTES as usize;
+    let mut frame = Vec::with_capacity(HEAD_BYTES + expected_bytes);
+    frame.resize(HEAD_BYTES, 0);
+    append(&mut frame);
+    let (head, content) = frame.split_at_mut(HEAD_BYTES);
     // The bound of keys keeps a batch far below 4 GiB.
     let length = (content.len() as u32).to_le_bytes();
-    [&MARKER, &length, checksum(&content).as_slice(), &content].concat()
+    head.copy_from_slice(&[&MARKER, &length, checksum(content).as_slice()].concat());
+    frame
 }
 
 /// Returns the label of a file. It skips the first frame, which the file's server may be overwriting.

@@ -2,6 +2,7 @@
 
 mod format;
 pub(crate) mod keeper;
+mod marks;
 pub(crate) mod orphans;
 pub(crate) mod store;
 #[cfg(test)]

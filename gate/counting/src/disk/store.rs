@@ -13,14 +13,14 @@ use std::{
 };
 
 use tracing::{error, info, warn};
-use weir_gate_core::{Counter, KeyMap, PARTITIONS, Partition, Record, RecordKind};
-use weir_model::{
-    partition::{StoreId, Table},
-    time::nanos_of,
-};
+use weir_gate_core::{Partition, Record, RecordKind};
+use weir_model::partition::{StoreId, Table};
 use weir_system::durable;
 
-use super::format::{self, Content};
+use super::{
+    format::{self, Content},
+    marks::Marks,
+};
 
 /// The start of the name of each file with counters.
 pub const PREFIX: &str = "counters-";
@@ -45,9 +45,8 @@ pub(crate) struct Store {
     file: Option<File>,
     length: u64,
     compacted_length: u64,
-    /// The marks in the file by partition, with the Unix times of their writes in nanoseconds. A new file gets these,
-    /// since the old one may be damaged.
-    marks: Vec<KeyMap<(Counter, u64)>>,
+    /// The marks in the file by partition. A new file gets these, since the old one may be damaged.
+    marks: Vec<Marks>,
     /// The reason why an earlier file may exist although none was read.
     unreadable: Option<String>,
 }
@@ -66,7 +65,7 @@ impl Store {
             file: None,
             length: OUTDATED,
             compacted_length: 0,
-            marks: vec![KeyMap::default(); PARTITIONS],
+            marks: Partition::all().map(Marks::new).collect(),
             unreadable: None,
         }
     }
@@ -210,20 +209,8 @@ impl Store {
 
     fn remember_marks(&mut self, records: &[Record], unix: Duration) {
         for mark in records.iter().filter(|one| one.kind == RecordKind::Mark) {
-            self.marks[mark.key.partition().index()]
-                .insert(mark.key, (mark.counter, nanos_of(unix)));
+            self.marks[mark.key.partition().index()].add(mark.key, mark.counter, unix);
         }
-    }
-
-    /// Returns the marks of a partition, and forgets those that have expired.
-    fn live_marks(&mut self, partition: Partition, unix: Duration) -> impl Iterator<Item = Record> {
-        let aged = move |key, &(counter, written_ns): &(Counter, u64)| {
-            let kind = RecordKind::Mark;
-            Record { key, counter, kind }.aged(Duration::from_nanos(written_ns), unix)
-        };
-        let marks = &mut self.marks[partition.index()];
-        marks.retain(|key, mark| !aged(key, mark).has_expired(unix));
-        marks.iter().map(move |(key, mark)| aged(key, mark))
     }
 
     /// Replaces the file by one with its latest records only.
@@ -261,7 +248,7 @@ impl Store {
             locked.insert(file.try_clone()?).lock()?;
             let batches = Partition::all().map(|partition| {
                 let mut records = elastic(partition);
-                records.extend(self.live_marks(partition, unix));
+                records.extend(self.marks[partition.index()].live(unix));
                 records
             });
             length = format::write_file(file, batches, label, table.as_deref(), unix)?;

@@ -6,14 +6,17 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use prost::Message as _;
 use weir_gate_core::{Bucket, Counter, Key, Partition, Record, RecordKind, Window};
-use weir_model::partition::StoreId;
+use weir_model::{partition::StoreId, time::nanos_of};
+use weir_proto::gate::v1::Batch;
 
 use super::{
     format::{self, HEADER},
     store::{Store, label_of},
     unlabelled::Unlabelled,
 };
+use crate::records::encode_records;
 
 const NOW: Duration = Duration::from_secs(1_000);
 const FILE: &str = "counters-0000000000000001";
@@ -279,4 +282,16 @@ fn each_service_reads_an_unlabelled_file_once_until_it_is_deleted() {
     }
     service(7).confirm();
     assert_eq!(entries().count(), 0);
+}
+
+#[test]
+fn a_frame_has_the_bytes_of_its_batch() {
+    let records = [mark(1, 9), mark(u64::MAX, 0)];
+    let batch = Batch {
+        unix_ns: nanos_of(NOW),
+        records: encode_records(&records),
+        ..Batch::default()
+    };
+    let frame = format::frame(&records, None, NOW);
+    assert_eq!(frame[16..], batch.encode_to_vec());
 }
