@@ -161,6 +161,14 @@ impl Counter {
         }
     }
 
+    /// Returns the number by which counters with the [same numbers](Self::has_numbers_of) cover each other.
+    pub(crate) const fn level(self) -> u64 {
+        match self {
+            Self::Window(window) => window.count,
+            Self::Bucket(bucket) => bucket.full_at_ns,
+        }
+    }
+
     /// Returns false for buckets with different numbers, whose times stand for different amounts of tokens, and for
     /// windows with different ends, since a change of the calendar can move an end back.
     pub(crate) fn has_numbers_of(self, other: Self) -> bool {

@@ -4,7 +4,7 @@
 //! gate loses no token. And both disks have a *mark* at or above that count, so a power cut admits nothing twice. A
 //! mark runs ahead of the count by up to one step, and is renewed halfway, so few answers wait for a disk.
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::{
@@ -14,10 +14,12 @@ use super::{
 use crate::{
     counter::Counter,
     key::Key,
+    key_map::KeyMap,
     limit::{Limit, Outcome},
     message::{Record, RecordKind},
     peer::Pending,
     rules::Mutation,
+    time::nanos,
 };
 
 /// A step is one part in this number of the quota or burst, and at least one token.
@@ -60,12 +62,23 @@ impl Barrier {
     }
 }
 
-/// The last two marks of a key. `latest` covers `previous`, so the disk has at least that once it is stored.
-#[derive(Debug)]
+/// The numbers of the change and of the write that take a mark to the disks.
+#[derive(Clone, Copy, Debug)]
+struct Storage {
+    sequence: u64,
+    write: u64,
+}
+
+/// The last two marks of a key.
+///
+/// Invariant: `latest` has the numbers of the previous mark and covers it, so the disk has at least that once it is
+/// stored.
+#[derive(Clone, Copy, Debug)]
 struct Marks {
-    previous: (Counter, Barrier),
-    latest: (Counter, Barrier),
-    used_at: Duration,
+    /// The [level](Counter::level) of the previous mark.
+    previous: (u64, Storage),
+    latest: (Counter, Storage),
+    used_at_ns: u64,
 }
 
 #[derive(Debug)]
@@ -80,7 +93,7 @@ struct Held {
 /// The strict limits of a partition at its owner. A key without an entry needs a new mark.
 #[derive(Debug, Default)]
 pub(super) struct Strict {
-    marks: BTreeMap<Key, Marks>,
+    marks: KeyMap<Marks>,
     held: Vec<Held>,
     swept_at: Duration,
 }
@@ -102,56 +115,61 @@ impl Strict {
             return Barrier::default();
         };
         let received = cx.common.next_sequence();
-        let mut records = alloc::vec![Record::new(key, count, RecordKind::Strict, cx.now)];
         let lead = (limit.capacity() / STEP_DIVISOR).saturating_sub(1);
         let ahead =
             |divisor: u32| count.ahead(limit, lead / u64::from(divisor), MIN_BUCKET_LEAD / divisor);
-        let known = self
-            .marks
-            .get(&key)
-            .filter(|marks| marks.latest.0.has_numbers_of(count))
-            .map(|marks| (marks.previous, marks.latest));
-        let (previous, latest) = match known {
-            Some((previous, latest)) if latest.0.covers(ahead(2)) => (previous, latest),
+        let used_at_ns = nanos(cx.now.monotonic);
+        let known =
+            (self.marks.value_mut(key)).filter(|marks| marks.latest.0.has_numbers_of(count));
+        let (
+            Marks {
+                previous, latest, ..
+            },
+            new,
+        ) = match known {
+            Some(marks) if marks.latest.0.covers(ahead(2)) => {
+                marks.used_at_ns = used_at_ns;
+                (*marks, None)
+            }
             known => {
-                let (mark, stored) = (ahead(1), received);
-                let write = cx.common.journal.add_mark(key, mark);
-                records.push(Record::new(key, mark, RecordKind::Mark, cx.now));
-                let new = (
-                    mark,
-                    Barrier {
-                        received,
-                        stored,
-                        write,
-                    },
-                );
-                let replaced = known.map(|(_, latest)| latest);
-                (
-                    replaced.filter(|(old, _)| mark.covers(*old)).unwrap_or(new),
-                    new,
-                )
+                let mark = ahead(1);
+                let storage = Storage {
+                    sequence: received,
+                    write: cx.common.journal.add_mark(key, mark),
+                };
+                let replaced = known.map(|marks| marks.latest);
+                let replaced = replaced.filter(|(old, _)| mark.covers(*old));
+                let (previous, previous_storage) = replaced.unwrap_or((mark, storage));
+                let marks = Marks {
+                    previous: (previous.level(), previous_storage),
+                    latest: (mark, storage),
+                    used_at_ns,
+                };
+                self.marks.insert(key, marks);
+                (marks, Some(mark))
             }
         };
-        let used_at = cx.now.monotonic;
-        self.marks.insert(
-            key,
-            Marks {
-                previous,
-                latest,
-                used_at,
-            },
-        );
-        for stream in streams {
-            stream.send(&records, received, cx);
+        let count_record = Record::new(key, count, RecordKind::Strict, cx.now);
+        let records: &[Record] = match new {
+            None => &[count_record],
+            Some(mark) => &[
+                count_record,
+                Record::new(key, mark, RecordKind::Mark, cx.now),
+            ],
+        };
+        for stream in &mut *streams {
+            stream.send(records, received, cx);
         }
-        let (_, barrier) = if previous.0.covers(count) {
-            previous
+        self.keep_bound(streams, cx);
+        let storage = if previous.0 >= count.level() {
+            previous.1
         } else {
-            latest
+            latest.1
         };
         Barrier {
             received,
-            ..barrier
+            stored: storage.sequence,
+            write: storage.write,
         }
     }
 
@@ -165,7 +183,7 @@ impl Strict {
         let received = cx.common.next_sequence();
         let (mut records, mut write) = (Vec::new(), 0);
         for &key in keys {
-            self.marks.remove(&key);
+            self.marks.remove(key);
             if let Some(count) = cx.counts.strict.get(key) {
                 write = cx.common.journal.add_mark(key, count);
                 let kinds = [RecordKind::Strict, RecordKind::Mark];
@@ -184,45 +202,53 @@ impl Strict {
 
     /// Returns the keys whose marks run ahead.
     pub(super) fn keys(&self) -> Vec<Key> {
-        self.marks.keys().copied().collect()
+        self.marks.keys().collect()
     }
 
     /// Returns the marks that go with the records of a whole copy. That of a bucket may outlive its count.
     pub(super) fn marks_for(&self, records: &[Record], cx: &Context<'_>) -> Vec<Record> {
         let kind = RecordKind::Mark;
         let is_own_mark =
-            |one: &&Record| one.kind == RecordKind::Strict && !self.marks.contains_key(&one.key);
+            |one: &&Record| one.kind == RecordKind::Strict && self.marks.get(one.key).is_none();
         let pinned = records
             .iter()
             .filter(is_own_mark)
             .map(|&count| Record { kind, ..count });
         let ahead =
-            (self.marks.iter()).map(|(&key, marks)| Record::new(key, marks.latest.0, kind, cx.now));
+            (self.marks.iter()).map(|(key, marks)| Record::new(key, marks.latest.0, kind, cx.now));
         pinned.chain(ahead).collect()
     }
 
     /// Drops all marks from memory, since another gate may write lower ones.
     pub(super) fn forget_marks(&mut self) {
-        self.marks.clear();
+        self.marks = KeyMap::default();
     }
 
     /// Sets the marks of unused keys back to their counts.
     pub(super) fn sweep(&mut self, streams: &mut [Outgoing], cx: &mut Context<'_>) {
+        self.keep_bound(streams, cx);
         let now = cx.now.monotonic;
-        let used_before = if self.marks.len() > MAX_MARKS_PER_GATE * (cx.links.peers.len() + 1) {
-            let mut times: Vec<_> = self.marks.values().map(|marks| marks.used_at).collect();
-            *times.select_nth_unstable(self.marks.len() / 2).1
-        } else if now >= self.swept_at + MAX_IDLE / 4 {
+        if now >= self.swept_at + MAX_IDLE / 4 {
             self.swept_at = now;
-            now.saturating_sub(MAX_IDLE)
-        } else {
-            return;
-        };
+            self.pin_idle(nanos(now.saturating_sub(MAX_IDLE)), streams, cx);
+        }
+    }
+
+    /// Applies [`MAX_MARKS_PER_GATE`]. If that waited for the tick, all partitions would fill the same write.
+    fn keep_bound(&mut self, streams: &mut [Outgoing], cx: &mut Context<'_>) {
+        if self.marks.len() > MAX_MARKS_PER_GATE * (cx.links.peers.len() + 1) {
+            let mut times = Vec::from_iter(self.marks.iter().map(|(_, marks)| marks.used_at_ns));
+            let median_ns = *times.select_nth_unstable(self.marks.len() / 2).1;
+            self.pin_idle(median_ns.saturating_add(1), streams, cx);
+        }
+    }
+
+    fn pin_idle(&mut self, used_before_ns: u64, streams: &mut [Outgoing], cx: &mut Context<'_>) {
         let idle = self
             .marks
             .iter()
-            .filter(|(_, marks)| marks.used_at < used_before);
-        let idle: Vec<Key> = idle.map(|(&key, _)| key).collect();
+            .filter(|(_, marks)| marks.used_at_ns < used_before_ns);
+        let idle: Vec<Key> = idle.map(|(key, _)| key).collect();
         if !idle.is_empty() {
             self.pin(&idle, streams, cx);
         }
