@@ -11,7 +11,7 @@ use std::{
 };
 
 use tokio::{
-    sync::{Notify, mpsc, oneshot},
+    sync::{Notify, oneshot},
     time::{sleep, timeout},
 };
 use tracing::warn;
@@ -21,7 +21,13 @@ use weir_gate_core::{
 };
 use weir_proto::gate::v1::{Frame, Level, Levels, Members, frame::Kind};
 
-use super::{partitions::Partitions, region_queues::RegionQueues, round_trip::RoundTrip, wire};
+use super::{
+    outbox::{Outbox, SendError},
+    partitions::Partitions,
+    region_queues::RegionQueues,
+    round_trip::RoundTrip,
+    wire,
+};
 use crate::PerLimit;
 pub(crate) use crate::clock::now;
 
@@ -51,6 +57,8 @@ pub(super) struct Partner {
     pub(super) member: GateId,
     /// True if it is in no fleet, and its release keeps copies and shares its members.
     pub(super) keeps_copies: bool,
+    /// True if its release reads bundles of frames.
+    pub(super) reads_bundles: bool,
     /// The address at which other servers can reach it, if that is known.
     pub(super) address: Option<SocketAddr>,
 }
@@ -88,7 +96,7 @@ struct Link {
     number: u64,
     partner: Partner,
     is_tunnelled: bool,
-    frames: mpsc::Sender<Frame>,
+    frames: Outbox,
     /// The servers with a link to that one; at most [`PARTITIONS`].
     members: Vec<(GateId, SocketAddr)>,
     /// The server's latest levels, and the time of their arrival.
@@ -130,27 +138,35 @@ impl Hub {
     /// Returns the outcomes of the charges that are decided at once, and the other charges.
     pub(crate) fn charge(&self, charges: &[Charge]) -> (PerLimit<Outcome>, PerLimit<Waiting>) {
         let (mut outcomes, mut waiting) = (PerLimit::with_capacity(charges.len()), PerLimit::new());
-        for (index, &charge) in charges.iter().enumerate() {
-            if let Some(outcome) =
-                self.in_partition(&charge, |partition, now| partition.charge(charge, now))
-            {
-                outcomes.push(outcome);
-                continue;
+        for (index, charge) in charges.iter().enumerate() {
+            match self.charge_at(index, charge) {
+                Ok(outcome) => outcomes.push(outcome),
+                Err(later) => waiting.push(later),
             }
-            self.change_for(&charge, |state, now| {
-                match state.engine.charge(charge, now) {
-                    Decision::Now(outcome) => {
-                        outcomes.push(outcome);
-                        if Detached::may_decide(&charge) {
-                            self.partitions
-                                .detach(&mut state.engine, charge.key.partition(), now);
-                        }
-                    }
-                    Decision::Later(ticket) => waiting.push(state.wait_for(index, ticket)),
-                }
-            });
         }
         (outcomes, waiting)
+    }
+
+    /// Returns the outcome of the charge at a position of its request, unless that has to wait.
+    #[inline]
+    pub(crate) fn charge_at(&self, index: usize, charge: &Charge) -> Result<Outcome, Waiting> {
+        if let Some(outcome) =
+            self.in_partition(charge, |partition, now| partition.charge(*charge, now))
+        {
+            return Ok(outcome);
+        }
+        self.change_for(charge, |state, now| {
+            match state.engine.charge(*charge, now) {
+                Decision::Now(outcome) => {
+                    if Detached::may_decide(charge) {
+                        self.partitions
+                            .detach(&mut state.engine, charge.key.partition(), now);
+                    }
+                    Ok(outcome)
+                }
+                Decision::Later(ticket) => Err(state.wait_for(index, ticket)),
+            }
+        })
     }
 
     /// Gives hits of an admitted charge back, or releases its slot.
@@ -291,7 +307,7 @@ impl Hub {
             let kind = Some(Kind::Levels(Levels {
                 levels: levels.to_vec(),
             }));
-            let _ = link.frames.try_send(Frame { kind });
+            let _ = link.frames.send(Frame { kind });
         }
     }
 
@@ -359,7 +375,7 @@ impl Hub {
         &self,
         partner: Partner,
         is_tunnelled: bool,
-        frames: mpsc::Sender<Frame>,
+        frames: Outbox,
     ) -> Option<LinkId> {
         let member = partner.member;
         self.change(|state, now| {
@@ -399,16 +415,21 @@ impl Hub {
         })
     }
 
-    /// Passes a message to the engine. Returns false if the link is not in use any more.
-    pub(super) fn receive(&self, link: LinkId, message: Message) -> bool {
-        let state = self.lock();
-        let scope = state.engine.scope_of(link.member, &message);
-        self.change_within(state, scope, |state, now| {
-            let is_in_use = state.is_in_use(link);
-            if is_in_use {
-                state.engine.receive(link.member, message, now);
+    /// Passes messages that have arrived together to the engine. Returns false if the link is not in use any more.
+    pub(super) fn receive(&self, link: LinkId, messages: impl Iterator<Item = Message>) -> bool {
+        self.change_within(self.lock(), Scope::None, |state, mut time| {
+            if !state.is_in_use(link) {
+                return false;
             }
-            is_in_use
+            for message in messages {
+                let scope = state.engine.scope_of(link.member, &message);
+                // A detached partition may have seen a later time.
+                if self.partitions.attach(&mut state.engine, scope) {
+                    time = now();
+                }
+                state.engine.receive(link.member, message, time);
+            }
+            true
         })
     }
 
@@ -480,6 +501,16 @@ impl Hub {
     }
 }
 
+impl Link {
+    fn send(&self, message: Message) -> Result<(), SendError> {
+        let frame = self.round_trip.stamp(wire::encode(message));
+        match self.partner.reads_bundles {
+            true => self.frames.send_bundled(frame),
+            false => self.frames.send(frame),
+        }
+    }
+}
+
 impl State {
     fn wait_for(&mut self, index: usize, ticket: Ticket) -> Waiting {
         let (caller, outcome) = oneshot::channel();
@@ -504,7 +535,7 @@ impl State {
             let kind = Some(Kind::Members(Members {
                 addresses: addresses.collect(),
             }));
-            let _ = link.frames.try_send(Frame { kind });
+            let _ = link.frames.send(Frame { kind });
         }
     }
 
@@ -540,11 +571,9 @@ impl State {
                 Output::Reply(to, reply) => self.regions.send_reply(to, reply),
                 Output::Send(to, message) => {
                     if let Some(link) = self.links.get(&to)
-                        && let Err(error) = link
-                            .frames
-                            .try_send(link.round_trip.stamp(wire::encode(message)))
+                        && let Err(error) = link.send(message)
                     {
-                        if matches!(error, mpsc::error::TrySendError::Full(_)) {
+                        if error == SendError::Full {
                             warn!("closing the link to a server that does not read its messages");
                         }
                         self.links.remove(&to);

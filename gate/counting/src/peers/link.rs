@@ -1,7 +1,4 @@
 //! The stream between two servers.
-//!
-//! All frames that are queued when the connection's task runs leave in one write. So messages are
-//! batched under load, and none waits for a batch.
 
 use std::{fmt::Display, io, net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
@@ -9,19 +6,18 @@ use futures::{StreamExt as _, stream::Map};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::{TcpListener, UnixListener, UnixStream},
-    sync::mpsc,
     time::{MissedTickBehavior, interval, timeout},
 };
-use tokio_stream::wrappers::{ReceiverStream, UnixListenerStream};
+use tokio_stream::wrappers::UnixListenerStream;
 use tonic::{
     Request, Response, Status, Streaming,
     transport::{Channel, Endpoint, Server, server::Connected},
 };
 use tracing::{error, info, warn};
-use weir_gate_core::GateId;
+use weir_gate_core::{GateId, Message};
 use weir_model::{NodeId, partition::Gate};
 use weir_proto::{
-    MAX_MESSAGE_BYTES,
+    MAX_MESSAGE_BYTES, WireError,
     gate::v1::{
         Frame, Hello, Phase,
         frame::Kind,
@@ -33,11 +29,10 @@ use weir_tls::{Bounds, Expected, Security, explain};
 
 use super::{
     hub::{Hub, LinkId, Partner},
+    outbox::{Frames, Outbox},
     tunnel, wire,
 };
 
-/// Maximum number of frames that wait for a link. A link with more is closed.
-const MAX_QUEUED_FRAMES: usize = 65_536;
 /// Time without a frame after which a link is closed, and the server's partitions get new owners. It is
 /// at least twice the time that a request waits.
 const MAX_SILENCE: Duration = Duration::from_secs(2);
@@ -257,12 +252,8 @@ impl Links {
     }
 
     /// Returns the queue of a new link, with this server's greeting in it.
-    fn outbound(
-        &self,
-        way: Way,
-        expected: Option<GateId>,
-    ) -> (mpsc::Sender<Frame>, ReceiverStream<Frame>) {
-        let (frames, queue) = mpsc::channel(MAX_QUEUED_FRAMES);
+    fn outbound(&self, way: Way, expected: Option<GateId>) -> (Outbox, Frames) {
+        let (frames, queue) = Outbox::new();
         let kind = Some(Kind::Hello(Hello {
             member: self.greeting.number,
             seed_check: self.greeting.seed_check,
@@ -273,10 +264,11 @@ impl Links {
                 .map(|address| address.to_string())
                 .unwrap_or_default(),
             expected: expected.map(|member| member.0),
+            reads_bundles: true,
         }));
         // The new queue has room.
-        let _ = frames.try_send(Frame { kind });
-        (frames, ReceiverStream::new(queue))
+        let _ = frames.send(Frame { kind });
+        (frames, queue)
     }
 
     /// Returns the other server, and whether it says that the link leads through a tunnel.
@@ -296,6 +288,7 @@ impl Links {
                 let partner = Partner {
                     member: gate_id(hello.member, certified),
                     keeps_copies: hello.keeps_copies,
+                    reads_bundles: hello.reads_bundles,
                     address: hello.address.parse().ok(),
                 };
                 Ok((partner, hello.is_tunnelled))
@@ -308,13 +301,7 @@ impl Links {
     }
 
     /// Uses a link until it ends.
-    async fn run(
-        self,
-        partner: Partner,
-        way: Way,
-        frames: mpsc::Sender<Frame>,
-        mut inbound: Streaming<Frame>,
-    ) {
+    async fn run(self, partner: Partner, way: Way, frames: Outbox, mut inbound: Streaming<Frame>) {
         if partner.member == self.hub.me() {
             return;
         }
@@ -368,6 +355,7 @@ impl Links {
         let mut checks = interval(self.max_silence / SILENCE_CHECKS);
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut silent_checks = 0;
+        let mut messages = Vec::new();
         while silent_checks <= SILENCE_CHECKS {
             tokio::select! {
                 biased;
@@ -376,19 +364,10 @@ impl Links {
                         return Ok(());
                     };
                     silent_checks = 0;
-                    match frame.kind {
-                        Some(Kind::Levels(list)) => self.hub.receive_levels(link, list.levels),
-                        Some(Kind::Members(list)) => self.hub.receive_members(link, list),
-                        _ => {
-                            if let Some(Kind::Status(status)) = &frame.kind {
-                                *is_leaving = status.phase() == Phase::Leaving;
-                                self.hub.receive_status(link, status);
-                            }
-                            let message = wire::decode(frame).map_err(|error| Loss::Abandoned(error.to_string()))?;
-                            if message.is_some_and(|message| !self.hub.receive(link, message)) {
-                                return Ok(());
-                            }
-                        }
+                    let decoded = self.unpack(link, frame, &mut messages, is_leaving);
+                    decoded.map_err(|error| Loss::Abandoned(error.to_string()))?;
+                    if !messages.is_empty() && !self.hub.receive(link, messages.drain(..)) {
+                        return Ok(());
                     }
                 }
                 _ = checks.tick() => silent_checks += 1,
@@ -399,11 +378,34 @@ impl Links {
             self.max_silence
         )))
     }
+
+    /// Appends a frame's messages for the engine, and passes its other content to the hub.
+    fn unpack(
+        &self,
+        link: LinkId,
+        frame: Frame,
+        messages: &mut Vec<Message>,
+        is_leaving: &mut bool,
+    ) -> Result<(), WireError> {
+        match frame.kind {
+            Some(Kind::Bundle(bundle)) => wire::decode_bundle(&bundle, messages)?,
+            Some(Kind::Levels(list)) => self.hub.receive_levels(link, list.levels),
+            Some(Kind::Members(list)) => self.hub.receive_members(link, list),
+            _ => {
+                if let Some(Kind::Status(status)) = &frame.kind {
+                    *is_leaving = status.phase() == Phase::Leaving;
+                    self.hub.receive_status(link, status);
+                }
+                messages.extend(wire::decode(frame)?);
+            }
+        }
+        Ok(())
+    }
 }
 
 #[tonic::async_trait]
 impl Peers for Links {
-    type LinkStream = Map<ReceiverStream<Frame>, fn(Frame) -> Result<Frame, Status>>;
+    type LinkStream = Map<Frames, fn(Frame) -> Result<Frame, Status>>;
 
     async fn link(
         &self,
@@ -447,4 +449,79 @@ fn expected(host: Option<NodeId>, security: &Security) -> Expected {
 /// Returns the message of a server's refusal, or the cause of a broken connection.
 fn reason(status: &Status) -> String {
     std::error::Error::source(status).map_or_else(|| status.message().to_owned(), explain)
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio_stream::wrappers::ReceiverStream;
+    use weir_gate_core::{Ask, Charge, Engine, Key, Limit, Phase};
+
+    use super::*;
+
+    const ASKS: u64 = 100;
+
+    /// Asks a server as one that reads bundles, or as one that does not. Returns true if a bundle came back.
+    async fn receives_bundles(reads_bundles: bool) -> bool {
+        let hub = Arc::new(Hub::new(GateId(1), Engine::new(GateId(1), 1_000), None));
+        hub.with_engine(|engine, now| engine.enter(Phase::Active, now));
+        let greeting = Greeting {
+            number: 1,
+            seed_check: 0,
+            is_in_fleet: false,
+        };
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        tokio::spawn(
+            Links::new(hub, greeting, weir_testkit::DEADLINE).serve(listener, Security::Plain),
+        );
+
+        let (frames, outbound) = tokio::sync::mpsc::channel(1 + ASKS as usize);
+        let kind = Some(Kind::Hello(Hello {
+            member: 2,
+            reads_bundles,
+            ..Hello::default()
+        }));
+        frames.try_send(Frame { kind }).unwrap();
+        for id in 0..ASKS {
+            let ask = Ask::new(Charge::new(Key([id, 0]), Limit::Slots { slots: 1 }, 0));
+            frames
+                .try_send(wire::encode(Message::Ask { id, ask }))
+                .unwrap();
+        }
+        let channel = endpoint(address).unwrap().connect().await.unwrap();
+        let opened = PeersClient::new(channel)
+            .link(ReceiverStream::new(outbound))
+            .await;
+        let mut inbound = opened.unwrap().into_inner();
+
+        let mut has_bundle = false;
+        let mut answered = Vec::new();
+        while answered.len() < ASKS as usize {
+            let frame = inbound.message().await.unwrap().unwrap();
+            let mut messages = Vec::new();
+            match &frame.kind {
+                Some(Kind::Hello(hello)) => assert!(hello.reads_bundles),
+                Some(Kind::Bundle(bundle)) => {
+                    has_bundle = true;
+                    wire::decode_bundle(bundle, &mut messages).unwrap();
+                }
+                _ => messages.extend(wire::decode(frame).unwrap()),
+            }
+            for message in messages {
+                if let Message::Answer { id, .. } = message {
+                    answered.push(id);
+                }
+            }
+        }
+        assert!(answered.into_iter().eq(0..ASKS));
+        has_bundle
+    }
+
+    #[tokio::test]
+    async fn only_a_server_that_reads_bundles_receives_them() {
+        for reads_bundles in [false, true] {
+            let received = timeout(weir_testkit::DEADLINE, receives_bundles(reads_bundles));
+            assert_eq!(received.await.expect("all answers arrive"), reads_bundles);
+        }
+    }
 }

@@ -8,6 +8,7 @@ pub(crate) mod link;
 pub(crate) mod listed;
 pub(crate) mod local;
 pub(crate) mod named;
+mod outbox;
 mod partitions;
 mod region_queues;
 pub(crate) mod regions;

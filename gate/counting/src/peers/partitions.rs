@@ -32,18 +32,22 @@ impl Partitions {
         }
     }
 
-    /// Gives the engine all that it needs for an input.
-    pub(super) fn attach(&self, engine: &mut Engine, scope: Scope) {
+    /// Gives the engine all that it needs for an input. Returns true if it has lacked a partition.
+    pub(super) fn attach(&self, engine: &mut Engine, scope: Scope) -> bool {
+        let mut has_attached = false;
         if let Scope::One(partition) = scope
             && engine.is_detached(partition)
         {
             self.attach_one(engine, partition);
+            has_attached = true;
         }
         if scope == Scope::All || !engine.allows_detached() {
             while let Some(partition) = engine.next_detached() {
                 self.attach_one(engine, partition);
+                has_attached = true;
             }
         }
+        has_attached
     }
 
     fn attach_one(&self, engine: &mut Engine, partition: Partition) {

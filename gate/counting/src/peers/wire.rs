@@ -4,6 +4,7 @@ pub(super) mod regions;
 
 use std::{num::NonZeroU64, time::Duration};
 
+use prost::Message as _;
 use weir_gate_core::{
     Answer, Ask, Backup, Block, Boundaries, Charge, Clearing, GateId, Key, Limit, Message, Outcome,
     Partition, Phase, Receipt, Recovered, Remote, Replication, Row, Sharing, Slot, Verdict,
@@ -95,7 +96,9 @@ pub(super) fn encode(message: Message) -> Frame {
 /// Returns the message in a frame; `None` for a kind of a later release.
 pub(super) fn decode(frame: Frame) -> Result<Option<Message>, WireError> {
     Ok(Some(match frame.kind {
-        None | Some(Kind::Hello(_) | Kind::Levels(_) | Kind::Members(_)) => return Ok(None),
+        None | Some(Kind::Hello(_) | Kind::Levels(_) | Kind::Members(_) | Kind::Bundle(_)) => {
+            return Ok(None);
+        }
         Some(Kind::Status(status)) => Message::Status {
             has_lease: status.has_lease,
             phase: match status.phase() {
@@ -161,6 +164,18 @@ pub(super) fn decode(frame: Frame) -> Result<Option<Message>, WireError> {
             records: decode_records(part.records)?,
         }),
     }))
+}
+
+/// Appends the messages in a bundle, without those of a later release.
+pub(super) fn decode_bundle(
+    mut bundle: &[u8],
+    messages: &mut Vec<Message>,
+) -> Result<(), WireError> {
+    while !bundle.is_empty() {
+        let frame = Frame::decode_length_delimited(&mut bundle).ok();
+        messages.extend(decode(required(frame, "Frame.bundle")?)?);
+    }
+    Ok(())
 }
 
 fn encode_backup(content: Backup) -> backup::Content {
