@@ -228,6 +228,14 @@ impl Item {
         }
     }
 
+    pub(crate) fn count_admission(&self, outcome: &Outcome) {
+        self.count(if self.delays(outcome) {
+            Event::Delayed
+        } else {
+            Event::Admitted
+        });
+    }
+
     pub(crate) fn count(&self, event: Event) {
         self.rule.counters.add(event, 1);
     }

@@ -32,6 +32,13 @@ pub(crate) const STRICT_PATIENCE: Duration = Duration::from_secs(1);
 /// The time that owners get in any case. A client cannot avoid them with a short timeout.
 const MIN_PATIENCE: Duration = Duration::from_millis(50);
 
+/// The turn of a request at its counters. It gets a second one if a shared counter could avoid its refusal.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Attempt {
+    First,
+    Second,
+}
+
 /// The decision of some limits about a request. Dropping it releases the slots of `concurrent`.
 pub(crate) struct Step {
     /// The enforced limits, followed by those in shadow mode.
@@ -73,7 +80,8 @@ impl Step {
         if items.is_empty() {
             return Ok(None);
         }
-        let counted = Self::charge(&mut items, &mut charges, subject, time_left).await?;
+        let counted =
+            Self::charge(&mut items, &mut charges, subject, time_left, Attempt::First).await?;
         Ok(Some(Box::new(Self::new(items, counted))))
     }
 
@@ -83,10 +91,10 @@ impl Step {
         charges: &mut [Charge],
         requester: &impl Requester,
         time_left: Duration,
+        mut attempt: Attempt,
     ) -> Result<weir_counting::Reservation, Refusal> {
         let enforced = items.iter().take_while(|item| !item.is_shadow()).count();
         let timeout = timeout_for(&charges[..enforced], time_left, requester.counting());
-        let mut is_first_attempt = true;
         loop {
             for (item, charge) in items.iter_mut().zip(&mut *charges) {
                 if item.rule.crowd.is_watched() && !item.is_shared {
@@ -110,7 +118,7 @@ impl Step {
                 can_share |= item.note(requester, charge, outcome);
             }
             // An owner may have less room than this gate, which the second attempt allows for.
-            if !(can_share && is_first_attempt) {
+            if !(can_share && attempt == Attempt::First) {
                 let is_admitted = counted.is_admitted();
                 for ((item, charge), outcome) in items.iter().zip(&*charges).zip(counted.outcomes())
                 {
@@ -129,7 +137,7 @@ impl Step {
                 }
                 return Ok(counted);
             }
-            is_first_attempt = false;
+            attempt = Attempt::Second;
         }
     }
 
@@ -190,11 +198,7 @@ impl Step {
             .decisions()
             .filter(|(_, outcome)| outcome.verdict == Verdict::Within)
         {
-            item.count(if item.delays(outcome) {
-                Event::Delayed
-            } else {
-                Event::Admitted
-            });
+            item.count_admission(outcome);
         }
     }
 
@@ -398,7 +402,11 @@ async fn find_early_retries(
 }
 
 /// Returns the time for which a request waits for the owners of these charges.
-fn timeout_for(charges: &[Charge], time_left: Duration, counting: &Counting) -> Duration {
+pub(crate) fn timeout_for(
+    charges: &[Charge],
+    time_left: Duration,
+    counting: &Counting,
+) -> Duration {
     // An elastic limit would admit by this gate's share if a client's timeout ended the wait for another region.
     if charges.iter().any(Charge::is_in_world) {
         return STRICT_PATIENCE;

@@ -1,6 +1,7 @@
 //! A server's handle to the counters.
 
 use std::{
+    slice,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -14,7 +15,7 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 use tracing::warn;
-use weir_gate_core::{Charge, Handicap, Key, Outcome, Verdict, crowding::Room};
+use weir_gate_core::{Charge, Handicap, Key, Limit, Outcome, Verdict, crowding::Room};
 use weir_proto::gate::v1::Level;
 
 use crate::{
@@ -274,6 +275,38 @@ impl Counting {
             Box::pin(self.await_owners(charges, &mut waiting, &mut outcomes, patience)).await;
         }
         outcomes
+    }
+
+    /// Decides the only charge of a request as [`Self::admit`] does, but makes no reservation. So the charge must not
+    /// take a slot.
+    pub async fn admit_alone(
+        &self,
+        charge: &Charge,
+        patience: impl FnOnce() -> Duration,
+    ) -> Outcome {
+        debug_assert!(!matches!(charge.limit, Limit::Slots { .. }));
+        if charge.is_strict && !self.is_ready() {
+            return Outcome::unavailable(*charge);
+        }
+        match self.hub().charge_at(0, charge) {
+            Ok(outcome) => outcome,
+            Err(waiting) => {
+                let patience = patience();
+                // Boxed, so that the futures of all callers stay small.
+                Box::pin(async move {
+                    let mut outcomes = PerLimit::new();
+                    self.await_owners(
+                        slice::from_ref(charge),
+                        &mut [waiting],
+                        &mut outcomes,
+                        patience,
+                    )
+                    .await;
+                    outcomes[0]
+                })
+                .await
+            }
+        }
     }
 
     /// Inserts the outcomes of waiting charges. After half of the time it asks the backups of owners that are late.

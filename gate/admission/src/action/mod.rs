@@ -12,6 +12,7 @@ mod preview;
 mod reset;
 mod rules;
 mod settlement;
+mod single;
 mod stored;
 
 pub use self::{

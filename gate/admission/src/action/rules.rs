@@ -19,7 +19,7 @@ use crate::{
     repetitions::Claim,
     rules::Rules,
     shared::Admission,
-    step::Step,
+    step::{Attempt, Step},
     tail::Refused,
     tickets::HeldCall,
     usage::Account,
@@ -41,7 +41,10 @@ impl Rules {
             // Boxed, so that the common future stays small.
             return Box::pin(action.take_with_extras(&self.admission, &call)).await;
         }
-        let result = action.decide(&self.admission, &call).await;
+        let result = match action.decide_single(&self.admission, &call).await {
+            Ok(decision) => Ok(decision),
+            Err(attempt) => Box::pin(action.decide(&self.admission, &call, attempt)).await,
+        };
         action.observe(&self.admission, &call, result.as_ref().ok());
         result
     }
@@ -69,7 +72,7 @@ impl Rules {
 
 impl ActionRules {
     /// Decides a call that may be a repetition, or may ask for the state of its limits.
-    async fn take_with_extras(
+    pub(super) async fn take_with_extras(
         &self,
         admission: &Admission,
         call: &Call<'_>,
@@ -81,7 +84,7 @@ impl ActionRules {
         if let Some(Claim::Repeated(reply)) = claim {
             return Ok(reply.into());
         }
-        let result = self.decide(admission, call).await;
+        let result = self.decide(admission, call, Attempt::First).await;
         self.observe(admission, call, result.as_ref().ok());
         let mut decision = result?;
         let first = match claim {
@@ -124,6 +127,7 @@ impl ActionRules {
         &self,
         admission: &Admission,
         call: &Call<'_>,
+        attempt: Attempt,
     ) -> Result<CallDecision, CallError> {
         if call.terms.is_suspended() {
             return Ok(CallDecision::suspended());
@@ -133,7 +137,8 @@ impl ActionRules {
             Some(None) => return Ok(CallDecision::too_many_tickets()),
             blank => blank.flatten(),
         };
-        let mut step = match Step::charge(&mut items, &mut charges, call, Duration::MAX).await {
+        let charged = Step::charge(&mut items, &mut charges, call, Duration::MAX, attempt);
+        let mut step = match charged.await {
             Ok(counted) => Step::new(items, counted),
             Err(displaced) => {
                 self.record(admission, call, false);
@@ -181,7 +186,7 @@ impl ActionRules {
     }
 
     /// Adds a call without a ticket to the usage records.
-    fn record(&self, admission: &Admission, call: &Call<'_>, is_admitted: bool) {
+    pub(super) fn record(&self, admission: &Admission, call: &Call<'_>, is_admitted: bool) {
         if let Some((usage, account)) = admission.usage().zip(self.account(call)) {
             usage.add(
                 account,

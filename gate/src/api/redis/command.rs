@@ -44,12 +44,12 @@ impl Command<'_> {
         };
         let gateway = &api.gateway;
         Reply::from(match verb {
-            Verb::Take if may_leave_state(fields) => api.take(target, fields).await,
-            Verb::Take => gateway.take(target, fields).await,
+            Verb::Take if !may_leave_state(fields) => gateway.take(target, fields).await,
             // Boxed, so that the common future stays small.
+            Verb::Take => Box::pin(api.take(target, fields)).await,
             Verb::Peek => Box::pin(gateway.peek(target, fields)).await,
-            Verb::Settle => api.settle(target, fields).await,
-            Verb::Cancel => api.cancel(target, fields).await,
+            Verb::Settle => Box::pin(api.settle(target, fields)).await,
+            Verb::Cancel => Box::pin(api.cancel(target, fields)).await,
             Verb::Reset => {
                 let reset = Box::pin(api.reset(target, fields)).await;
                 return reset.map_or_else(Reply::error, |limits| Reply::Integer(limits.into()));

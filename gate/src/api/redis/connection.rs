@@ -77,8 +77,7 @@ impl Connection {
                 self.input.reserve(length);
             }
             while !self.input.is_empty() && self.decide_batch(api).await {
-                timeout(STALL_TIMEOUT, self.stream.write_all(&self.output)).await??;
-                self.output.clear();
+                self.write_replies().await?;
                 command_deadline = None;
             }
         }
@@ -92,6 +91,17 @@ impl Connection {
         run_in_order(commands.take(MAX_BATCH), api, &mut self.output).await;
         self.input.drain(..self.input.len() - rest.len());
         !self.output.is_empty()
+    }
+
+    async fn write_replies(&mut self) -> io::Result<()> {
+        let mut writing = pin!(self.stream.write_all(&self.output));
+        // Most writes end at once, and need no timer.
+        match poll_immediate(&mut writing).await {
+            Some(written) => written?,
+            None => timeout(STALL_TIMEOUT, writing).await??,
+        }
+        self.output.clear();
+        Ok(())
     }
 
     pub(super) async fn close(mut self) {
