@@ -165,30 +165,32 @@ fn among_many_keys_the_least_recent_get_exact_marks_and_need_new_ones() {
         key: Key([number, 0]),
         ..strict(quota(1_000), 1)
     };
-    for number in 0..600 {
+    for number in 0..512 {
         owner.decide(charge(number), at_ms(number));
     }
-    let now = at_ms(600);
-    owner.engine.tick(now);
+    let now = at_ms(512);
+    owner.engine.charge(charge(512), now);
     let mut marks = Vec::new();
     for output in owner.engine.outputs() {
         if let Output::Store(records) = output {
             marks.extend(records.iter().map(|record| record.counter));
         }
     }
-    assert_eq!(marks.len(), 300);
+    // The mark of the new key runs ahead.
+    assert!(matches!(marks[0], Counter::Window(window) if window.count == 10));
+    assert_eq!(marks[1..].len(), 257);
     assert!(
-        marks
+        marks[1..]
             .iter()
             .all(|mark| matches!(mark, Counter::Window(window) if window.count == 1))
     );
     owner.engine.stored(now);
     assert!(matches!(
-        owner.engine.charge(charge(300), now),
+        owner.engine.charge(charge(257), now),
         Decision::Now(_)
     ));
     assert!(matches!(
-        owner.engine.charge(charge(299), now),
+        owner.engine.charge(charge(256), now),
         Decision::Later(_)
     ));
 }
