@@ -3,7 +3,7 @@
 //! There is one for each strict key, and none is ever looked up. So they are packed into a log, where the mark of a
 //! quota takes about 19 bytes.
 
-use std::{num::NonZeroU64, time::Duration};
+use std::{iter, mem::take, num::NonZeroU64, time::Duration};
 
 use prost::encoding::{decode_varint, encode_varint};
 use weir_gate_core::{Bucket, Counter, Key, Partition, Record, RecordKind, Window};
@@ -11,8 +11,8 @@ use weir_model::time::nanos_of;
 
 /// The size of a page. All have the same, so a log that grows reuses the memory that it frees.
 const PAGE_BYTES: usize = 1 << 10;
-/// Replaced marks leave a log when it has grown by more than one part in this number.
-const GROWTH_DIVISOR: usize = 8;
+/// Replaced marks are removed when the recent ones take more than one part in this number of the others.
+const GROWTH_DIVISOR: usize = 16;
 /// The size of a key without its first byte, which is the partition.
 const KEY_BYTES: usize = size_of::<Key>() - 1;
 /// The size of a bucket's mark with the largest numbers.
@@ -26,14 +26,19 @@ const BUCKET: u8 = 2;
 const BUCKET_WITH_ONLY_USE: u8 = 3;
 
 /// The marks of one partition. A later mark of a key replaces the earlier ones.
-///
-/// Invariant: each page consists of whole marks.
 #[derive(Debug)]
 pub(super) struct Marks {
     partition: Partition,
+    /// One mark for each key, in the order of the keys.
+    sorted: Log,
+    /// The later marks, in the order of their writes.
+    recent: Log,
+}
+
+/// Invariant: each page consists of whole marks.
+#[derive(Debug, Default)]
+struct Log {
     pages: Vec<Vec<u8>>,
-    /// The number of pages when the log last had one mark for each key.
-    compacted_pages: usize,
     /// The end of the latest window on the last page.
     last_end_s: Option<u64>,
 }
@@ -47,23 +52,22 @@ struct Mark {
 }
 
 impl Marks {
-    pub(super) const fn new(partition: Partition) -> Self {
+    pub(super) fn new(partition: Partition) -> Self {
         Self {
             partition,
-            pages: Vec::new(),
-            compacted_pages: 0,
-            last_end_s: None,
+            sorted: Log::default(),
+            recent: Log::default(),
         }
     }
 
     /// Adds a mark of this partition that was written at the time `unix`.
     pub(super) fn add(&mut self, key: Key, counter: Counter, unix: Duration) {
         debug_assert_eq!(key.partition(), self.partition);
-        if self.pages.len() > self.compacted_pages + self.compacted_pages / GROWTH_DIVISOR + 1 {
-            self.replace(&self.latest());
+        if self.recent.pages.len() > self.sorted.pages.len() / GROWTH_DIVISOR + 1 {
+            self.compact(|_| true);
         }
         let written_ns = nanos_of(unix);
-        self.append(Mark {
+        self.recent.append(Mark {
             key,
             counter,
             written_ns,
@@ -71,41 +75,32 @@ impl Marks {
     }
 
     /// Returns the marks as of the time `unix` in the order of their keys, and forgets those that have expired.
-    pub(super) fn live(&mut self, unix: Duration) -> impl Iterator<Item = Record> + use<> {
-        let mut marks = self.latest();
-        marks.retain(|mark| !mark.aged(unix).has_expired(unix));
-        self.replace(&marks);
-        marks.into_iter().map(move |mark| mark.aged(unix))
+    pub(super) fn live(&mut self, unix: Duration) -> impl Iterator<Item = Record> {
+        self.compact(|mark| !mark.aged(unix).has_expired(unix));
+        unpacked(&self.sorted.pages, self.partition).map(move |mark| mark.aged(unix))
     }
 
-    /// Returns the latest mark of each key, in the order of the keys.
-    fn latest(&self) -> Vec<Mark> {
-        let mut marks = Vec::new();
-        for page in &self.pages {
-            let mut rest = &page[..];
-            let mut last_end_s = None;
-            while !rest.is_empty() {
-                let mark = Mark::unpack(&mut rest, self.partition, &mut last_end_s);
-                marks.push(mark.expect("a page has whole marks"));
+    /// Moves the recent marks among the sorted ones. The new pages take the memory of the old ones, one after another.
+    fn compact(&mut self, is_kept: impl Fn(&Mark) -> bool) {
+        let mut recent = Vec::from_iter(unpacked(take(&mut self.recent).pages, self.partition));
+        recent.sort_by_key(|mark| mark.key);
+        let mut recent = recent.into_iter().peekable();
+        let mut sorted = unpacked(take(&mut self.sorted).pages, self.partition).peekable();
+        while let Some(mut mark) = sorted
+            .next_if(|old| recent.peek().is_none_or(|new| old.key <= new.key))
+            .or_else(|| recent.next())
+        {
+            while let Some(later) = recent.next_if(|later| later.key == mark.key) {
+                mark = later;
+            }
+            if is_kept(&mark) {
+                self.sorted.append(mark);
             }
         }
-        marks.sort_by_key(|mark| mark.key);
-        marks.dedup_by(|later, kept| {
-            let is_replacement = later.key == kept.key;
-            if is_replacement {
-                *kept = *later;
-            }
-            is_replacement
-        });
-        marks
     }
+}
 
-    fn replace(&mut self, marks: &[Mark]) {
-        self.pages.clear();
-        marks.iter().for_each(|&mark| self.append(mark));
-        self.compacted_pages = self.pages.len();
-    }
-
+impl Log {
     fn append(&mut self, mark: Mark) {
         let is_full = |page: &Vec<u8>| page.len() + MAX_MARK_BYTES > PAGE_BYTES;
         if self.pages.last().is_none_or(is_full) {
@@ -115,6 +110,24 @@ impl Marks {
         let last = self.pages.len() - 1;
         mark.pack(&mut self.pages[last], &mut self.last_end_s);
     }
+}
+
+/// Returns the marks on the pages of a log.
+fn unpacked(
+    pages: impl IntoIterator<Item: AsRef<[u8]>>,
+    partition: Partition,
+) -> impl Iterator<Item = Mark> {
+    pages.into_iter().flat_map(move |page| {
+        let mut position = 0;
+        let mut last_end_s = None;
+        iter::from_fn(move || {
+            let page = page.as_ref();
+            let mut rest = Some(&page[position..]).filter(|rest| !rest.is_empty())?;
+            let mark = Mark::unpack(&mut rest, partition, &mut last_end_s);
+            position = page.len() - rest.len();
+            Some(mark.expect("a page has whole marks"))
+        })
+    })
 }
 
 impl Mark {
@@ -244,9 +257,10 @@ mod tests {
                     assert!(marks.live(unix).eq(map.values().map(aged)), "seed {seed}");
                 }
                 let most = 2 * map.len() * MAX_MARK_BYTES / PAGE_BYTES + 3;
-                assert!(marks.pages.len() <= most, "seed {seed}");
+                let pages = || marks.sorted.pages.iter().chain(&marks.recent.pages);
+                assert!(pages().count() <= most, "seed {seed}");
                 let has_its_size = |page: &Vec<u8>| page.capacity() == PAGE_BYTES;
-                assert!(marks.pages.iter().all(has_its_size), "seed {seed}");
+                assert!(pages().all(has_its_size), "seed {seed}");
             }
         }
     }
