@@ -60,6 +60,12 @@ impl Finding {
         Self { bar: ANY, ..self }
     }
 
+    /// Returns a time that a slow machine may exceed, but that must not be too short.
+    pub(crate) fn without_upper_bar(self) -> Self {
+        let bar = (self.bar.0, MORE);
+        Self { bar, ..self }
+    }
+
     /// Returns whether the figure is accepted or not judged. A missing value is not accepted.
     pub(crate) fn holds(&self) -> bool {
         !self.judged || self.is_met()

@@ -18,8 +18,7 @@ use weir_proto::gate::v1::{Frame, frame::Kind};
 
 /// Maximum number of frames that wait for a link, including those in bundles. A link with more is closed.
 const MAX_QUEUED_FRAMES: usize = 65_536;
-/// Maximum size of a bundle, so that it keeps the receiver's engine for less than a millisecond. The next frame begins
-/// another one.
+/// Maximum size of a bundle, which the receiver applies under one lock. The next frame begins another one.
 const MAX_BUNDLE_BYTES: usize = 16 << 10;
 /// The room that a bundle gets at first.
 const EXPECTED_BUNDLE_BYTES: usize = 1 << 10;

@@ -48,7 +48,11 @@ struct Contender<'a> {
     name: &'a str,
     servers: [SocketAddr; 3],
     path: &'a str,
+    has_minimums: bool,
 }
+
+/// A success or a use below this shows on any machine that minimums do not work.
+const MIN_PERCENT: f64 = 90.0;
 
 pub(super) fn run(api: &mut Api, arguments: &Arguments, checks: &mut Checks) -> Result<()> {
     let noisy = api.add_key("noisy --plan spent");
@@ -58,22 +62,24 @@ pub(super) fn run(api: &mut Api, arguments: &Arguments, checks: &mut Checks) -> 
     let command = setup.nginx(&nginx_file(setup.port, api.service.address, &noisy))?;
     let _nginx = block_on(setup.start(command))?;
     let time = Duration::from_secs(arguments.size(15, 2));
-    for (name, servers, path) in [
-        ("Weir, minimums", api.gates(), "/fair"),
-        ("Weir, strict minimums", api.gates(), "/strict"),
+    for (name, servers, path, has_minimums) in [
+        ("Weir, minimums", api.gates(), "/fair", true),
+        ("Weir, strict minimums", api.gates(), "/strict", true),
         (
             "Weir, strict minimums, a quota refuses the flood",
             api.gates(),
             "/spent",
+            true,
         ),
-        ("Weir, no minimums", api.gates(), "/plain"),
-        ("nginx, each at most 100 %", nginx, "/100"),
-        ("nginx, each at most 70 %", nginx, "/70"),
+        ("Weir, no minimums", api.gates(), "/plain", false),
+        ("nginx, each at most 100 %", nginx, "/100", false),
+        ("nginx, each at most 70 %", nginx, "/70", false),
     ] {
         let contender = Contender {
             name,
             servers,
             path,
+            has_minimums,
         };
         contender.beside_flood(&noisy, &quiet, time, checks)?;
         if path != "/spent" {
@@ -137,12 +143,12 @@ impl Contender<'_> {
             &format!("{}: flood, requests/s", self.name),
             rate_of(flood)?,
         );
-        self.show(
+        self.check(
             checks,
             "success of the others, %",
             percent(results.concat()),
         );
-        self.show(
+        self.check(
             checks,
             "success of their first requests, %",
             percent(results.iter().map(|own| own[0]).collect()),
@@ -172,7 +178,7 @@ impl Contender<'_> {
         let begun = Instant::now();
         thread::sleep(time);
         let rate = (api.service.served("noisy")[0] - before) as f64 / begun.elapsed().as_secs_f64();
-        self.show(
+        self.check(
             checks,
             "use of the rate by a lone customer, %",
             100.0 * rate / f64::from(RATE),
@@ -200,8 +206,12 @@ impl Contender<'_> {
         flood
     }
 
-    fn show(&self, checks: &mut Checks, figure: &str, measured: f64) {
-        checks.show(&format!("{}: {figure}", self.name), measured);
+    fn check(&self, checks: &mut Checks, figure: &str, measured: f64) {
+        let name = format!("{}: {figure}", self.name);
+        match self.has_minimums {
+            true => checks.bound(&name, measured, MIN_PERCENT..),
+            false => checks.show(&name, measured),
+        }
     }
 }
 

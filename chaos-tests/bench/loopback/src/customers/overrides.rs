@@ -136,7 +136,7 @@ fn raise_quota(api: &Api, checks: &mut Checks) {
         ..=2_000.0,
     );
     checks.bound(
-        "the same, against the lower bar",
+        "the same, against its lower bound",
         served() as f64,
         1_980.0..,
     );

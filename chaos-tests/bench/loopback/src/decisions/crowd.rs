@@ -24,7 +24,7 @@ use super::{
     redis,
 };
 
-const CLIENTS: u32 = 100;
+pub(super) const CLIENTS: u32 = 100;
 /// Number of admitted calls for which [`Crowd::advance`] waits.
 const STEP: u32 = 40;
 /// Number of further admitted calls after which the clients pause, so that the quota lasts for all kills.

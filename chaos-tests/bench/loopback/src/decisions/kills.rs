@@ -7,7 +7,7 @@ use weir_testkit::{Fleet, Gate};
 use super::{
     Arguments,
     call::{Call, Dialect},
-    crowd::{Crowd, Discovery},
+    crowd::{CLIENTS, Crowd, Discovery},
     redis::Replicated,
     report::{KillsRow, Report},
 };
@@ -50,7 +50,13 @@ pub(super) async fn of_gates(
         admitted,
         ..=f64::from(quota),
     );
-    report.checks.show("… unused", f64::from(quota) - admitted);
+    // A kill may cost one step of the quota, and the calls that are under way.
+    let most_unused = kills(arguments) * (quota / 100 + CLIENTS);
+    report.checks.bound(
+        "… unused",
+        f64::from(quota) - admitted,
+        ..=f64::from(most_unused),
+    );
     report.kills.push(row);
     Ok(())
 }

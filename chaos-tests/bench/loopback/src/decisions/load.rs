@@ -111,9 +111,11 @@ impl Load {
         let without_owner = by_share + self.repeated.get() as u64;
         let name = self.contender;
         if without_owner > 0 {
-            report.checks.show(
+            // Such calls escape the check below, so the run would show no wrong count.
+            report.checks.bound(
                 &format!("{name}: calls that no owner decided"),
                 without_owner as f64,
+                0.0..=0.0,
             );
         }
         // Counts are estimates once a gate has decided by its own share.

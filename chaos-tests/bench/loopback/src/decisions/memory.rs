@@ -27,6 +27,9 @@ pub(super) async fn run(arguments: &Arguments, report: &mut Report) -> Result<()
                 stored == keys as u64,
                 "{name} stores {stored} of {keys} keys"
             );
+            report
+                .checks
+                .show(&format!("peak memory of {name}, MB"), peak_mb);
         }
         report.memory.push(MemoryRow {
             name,

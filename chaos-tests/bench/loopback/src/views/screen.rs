@@ -112,9 +112,10 @@ fn measure(
             counted[2],
         ),
     ] {
-        checks.show(
+        checks.bound(
             &format!("{place}: deviation of {what}, %"),
             100.0 * (shown / counted - 1.0).abs(),
+            ..=2.0,
         );
     }
     checks.show(

@@ -54,7 +54,7 @@ fn measure(world: &mut World, parts: &[Part], events: u8) -> Result<Vec<Finding>
         world.run(Region::Us, "apply requests.toml")?;
         world.wait_until_settled(PORTIONS)
     })?;
-    let mut rows = Vec::from(world.round_trips().map(Finding::without_bar));
+    let mut rows = Vec::from(world.round_trips().map(Finding::without_upper_bar));
     if parts.contains(&Part::Calls) {
         rows.extend(progress::step("calls", || calls::measure(world))?);
     }

@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result};
 
 use crate::{
-    finding::{ANY, Finding},
+    finding::{ANY, Finding, MORE},
     progress,
     world::{
         Layout, Portions, Region, World,
@@ -13,6 +13,8 @@ use crate::{
 
 /// Portions like those of Redis in thirds.
 const THIRDS: Portions = [34, 33, 33];
+/// The use of a limit in per cent. A lower one shows on any machine that loans do not work.
+const USE: (f64, f64) = (90.0, MORE);
 
 /// Measures all three limiters in a world of its own.
 pub(super) fn run() -> Result<Vec<Finding>> {
@@ -42,7 +44,7 @@ fn measure(world: &mut World) -> Result<Vec<Finding>> {
         (Traffic::HOP, "a rate that hops"),
     ] {
         let outcomes = rows.offer(&traffic, what)?;
-        rows.add(&format!("use of {what}"), &outcomes, |one| one.usage, ANY);
+        rows.add(&format!("use of {what}"), &outcomes, |one| one.usage, USE);
         rows.add(
             "calls that wait meanwhile",
             &outcomes,
@@ -51,7 +53,7 @@ fn measure(world: &mut World) -> Result<Vec<Finding>> {
         );
     }
     let outcomes = rows.offer(&Traffic::FAR_QUOTA, "a quota in ap")?;
-    rows.add("use of a quota in ap", &outcomes, |one| one.usage, ANY);
+    rows.add("use of a quota in ap", &outcomes, |one| one.usage, USE);
 
     let cut = world.cut(Region::Ap)?;
     let outcomes = rows.offer(&Traffic::FAR, "a rate in a cut")?;
@@ -59,7 +61,7 @@ fn measure(world: &mut World) -> Result<Vec<Finding>> {
     let due =
         Region::Ap.part(THIRDS) * (RATE.rate * Traffic::FAR.length.as_secs_f64() + RATE.burst);
     let used = |one: &Outcome| 100.0 * one.admitted / due;
-    rows.add("ap, cut off: use of its portion", &outcomes, used, ANY);
+    rows.add("ap, cut off: use of its portion", &outcomes, used, USE);
     Ok(rows.findings)
 }
 

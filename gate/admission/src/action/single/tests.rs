@@ -1,6 +1,9 @@
 //! Generated calls, which two gates decide: one with the fast path, and one without it.
 
+use std::{collections::BTreeMap, fs, path::Path};
+
 use fastrand::Rng;
+use serde_json::Value;
 use weir_counting::{Charge, Counting, Limit, Settings};
 use weir_gate_experiments::Overlay;
 use weir_language::requests::{Scope, parse};
@@ -14,6 +17,7 @@ use crate::{
     overrides::CustomerOverrides,
     rules::Rules,
     shared::Admission,
+    usage::Usage,
 };
 
 /// The keys of a limit. No token returns during a test.
@@ -53,7 +57,12 @@ const FIELDS: [(&str, &[&str], u8); 7] = [
 ];
 
 /// Starts a gate without a node. If it `is_full`, other limits have taken all its keys.
-async fn gate(requests: &str, max_keys: usize, is_full: bool) -> (Admission, Rules) {
+async fn gate(
+    requests: &str,
+    max_keys: usize,
+    is_full: bool,
+    records: &Path,
+) -> (Admission, Rules) {
     let settings = Settings {
         max_keys,
         ..Settings::default()
@@ -70,7 +79,7 @@ async fn gate(requests: &str, max_keys: usize, is_full: bool) -> (Admission, Rul
             .charge_all(&[charge], counting.elastic_patience())
             .await;
     }
-    let admission = Admission::new(counting, None);
+    let admission = Admission::new(counting, Some(Usage::start(records, 1).unwrap()));
     let exception = |customer: &str, setting| Override {
         customer: customer.into(),
         setting,
@@ -124,6 +133,23 @@ fn figures(admission: &Admission) -> String {
     text
 }
 
+/// Returns the sums in a gate's usage records, by customer, plan and field.
+async fn billed(admission: &Admission, records: &Path) -> BTreeMap<String, u64> {
+    admission.usage().unwrap().close().await;
+    let mut sums = BTreeMap::new();
+    for line in fs::read_to_string(records).unwrap().lines() {
+        let record: Value = serde_json::from_str(line).unwrap();
+        let data = record["data"]
+            .as_object()
+            .filter(|_| record["type"] == "weir.usage");
+        for (field, value) in data.into_iter().flatten() {
+            let key = format!("{} {} {field}", record["subject"], record["data"]["plan"]);
+            *sums.entry(key).or_default() += value.as_u64().unwrap_or_default();
+        }
+    }
+    sums
+}
+
 #[tokio::test]
 async fn the_fast_path_decides_and_counts_as_the_general_one() {
     for (seed, limit) in (0..).zip(LIMITS.iter().cycle().take(9 * LIMITS.len())) {
@@ -133,8 +159,10 @@ async fn the_fast_path_decides_and_counts_as_the_general_one() {
              [[limit]]\nname = 'only'\nactions = ['send']\n{limit}"
         );
         let (max_keys, is_full) = [(100_000, false), (8, false), (8, true)][seed as usize % 3];
-        let (fast, fast_rules) = gate(&requests, max_keys, is_full).await;
-        let (general, general_rules) = gate(&requests, max_keys, is_full).await;
+        let directory = tempfile::tempdir().unwrap();
+        let records = ["fast", "general"].map(|name| directory.path().join(name));
+        let (fast, fast_rules) = gate(&requests, max_keys, is_full, &records[0]).await;
+        let (general, general_rules) = gate(&requests, max_keys, is_full, &records[1]).await;
         for _ in 0..100 {
             let mut fields: Vec<Field<'_>> = Vec::new();
             for (name, values, share) in FIELDS {
@@ -147,5 +175,8 @@ async fn the_fast_path_decides_and_counts_as_the_general_one() {
             assert_eq!(found, expected, "seed {seed}");
         }
         assert_eq!(figures(&fast), figures(&general), "seed {seed}");
+        let expected = billed(&general, &records[1]).await;
+        assert!(!expected.is_empty(), "seed {seed}");
+        assert_eq!(billed(&fast, &records[0]).await, expected, "seed {seed}");
     }
 }
