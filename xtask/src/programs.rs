@@ -238,7 +238,12 @@ pub(crate) fn become_proxy_bench(package: &str, arguments: &[OsString]) -> Resul
     if only_prints(arguments) {
         return become_pure(package, arguments, false);
     }
-    let needs = [Need::Envoy, Need::Proxies, Need::RivalProxies];
+    let needs = [
+        Need::Envoy,
+        Need::Proxies,
+        Need::RivalProxies,
+        Need::Valgrind,
+    ];
     setup::check(&needs)?;
     exit_on_wrong_usage(package, arguments)?;
     setup::run(&needs)?;

@@ -11,7 +11,7 @@ use anyhow::{Result, ensure};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use weir_bench_servers::Server;
 
-use crate::load::Case;
+use crate::case::Case;
 
 const MAX_CONNECTIONS: u64 = 10_000;
 /// Open files that a proxy needs for other purposes than two for each client.

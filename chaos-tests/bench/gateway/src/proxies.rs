@@ -1,4 +1,4 @@
-//! The proxies and the backend, with their files.
+//! The proxies, with their files.
 //!
 //! Each proxy has one worker, routes by prefix, keeps its connections to the backend, sets
 //! `X-Forwarded-For`, `-Host` and `-Proto`, and gives the request and its answer an `X-Request-Id`.
@@ -6,16 +6,23 @@
 //!
 //! With a limit, nginx and HAProxy send the same headers as Weir, but with fixed values. Their logs have the same
 //! fields in JSON, and go to a file. HAProxy has no buffer for that.
+//!
+//! HAProxy checks the algorithm, the issuer, the audience, the expiry and the signature of a JWT, as Weir does. The free
+//! nginx cannot verify one.
 
-use std::process::Command;
+use std::{path::Path, process::Command};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::ValueEnum;
 use serde::Serialize;
 use serde_json::{Map, json};
-use weir_bench_servers::{Programs, Server, Setup, envoy};
+use weir_bench_servers::{Programs, Server, Setup, callgrind, command, envoy};
 
-use crate::{idle, load::Case};
+use crate::{
+    case::Case,
+    idle,
+    issuer::{self, Issuer},
+};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
@@ -32,10 +39,10 @@ pub(crate) enum Proxy {
 impl Proxy {
     /// Returns true if the benchmark has files for this proxy in a case.
     pub(crate) fn takes_part_in(self, case: Case) -> bool {
-        match self {
-            Self::Weir => true,
-            Self::Nginx | Self::Haproxy if Case::CONTESTED.contains(&case) => true,
-            _ => matches!(case, Case::Http1 | Case::Http2),
+        match (self, case) {
+            (Self::Weir, _) | (_, Case::Http1 | Case::Http2) => true,
+            (_, Case::ManyRoutes | Case::ManyPatterns) | (Self::Nginx, Case::Jwt) => false,
+            _ => matches!(self, Self::Nginx | Self::Haproxy),
         }
     }
 }
@@ -46,39 +53,15 @@ const LIMIT_HEADERS: [(&str, &str); 2] = [
     ("RateLimit-Policy", "'\"each\";q=1;w=60'"),
 ];
 
-/// Starts an nginx that answers every request with 64 bytes, or with 1 MB.
-pub(crate) async fn start_backend(programs: &Programs, is_large: bool) -> Result<Server> {
-    let setup = Setup::new(programs)?;
-    let response = if is_large {
-        setup.write("large", "x".repeat(1_000_000))?;
-        "root .; sendfile on; try_files /large =404".to_owned()
-    } else {
-        format!("return 200 {}", "x".repeat(64))
-    };
-    let server = format!(
-        "server {{ listen 127.0.0.1:{} backlog=4096; {response}; }}",
-        setup.port
-    );
-    let command = setup.nginx(&server)?;
-    setup.start(command).await
-}
-
 pub(crate) async fn start_proxy(
     programs: &Programs,
+    issuer: &Issuer,
     proxy: Proxy,
     case: Case,
     backend: u16,
 ) -> Result<Server> {
     let setup = Setup::new(programs)?;
-    let files = Files {
-        setup: &setup,
-        case,
-        port: setup.port,
-        backend,
-    };
-    if case == Case::Tls {
-        files.write_certificate()?;
-    }
+    let files = Files::new(&setup, issuer, case, backend)?;
     let command = match proxy {
         Proxy::Weir => files.weir(),
         Proxy::Nginx => files.nginx(),
@@ -90,14 +73,50 @@ pub(crate) async fn start_proxy(
     setup.start(command?).await
 }
 
+/// Starts Weir under Callgrind, which writes to `counts`.
+pub(crate) async fn start_counted_gate(
+    programs: &Programs,
+    issuer: &Issuer,
+    case: Case,
+    backend: u16,
+    counts: &Path,
+) -> Result<Server> {
+    let setup = Setup::new(programs)?;
+    let gate = Files::new(&setup, issuer, case, backend)?.weir()?;
+    let [valgrind, options @ ..] = callgrind::WRAPPER;
+    let mut counted = command(Path::new(valgrind));
+    counted.args(options).arg(callgrind::output_option(counts));
+    counted.args(gate.get_args().skip_while(|&word| word != programs.gate));
+    counted.envs(
+        gate.get_envs()
+            .filter_map(|(name, value)| Some((name, value?))),
+    );
+    setup.start(counted).await
+}
+
 struct Files<'a> {
     setup: &'a Setup<'a>,
+    issuer: &'a Issuer,
     case: Case,
     port: u16,
     backend: u16,
 }
 
-impl Files<'_> {
+impl<'a> Files<'a> {
+    fn new(setup: &'a Setup<'a>, issuer: &'a Issuer, case: Case, backend: u16) -> Result<Self> {
+        let files = Self {
+            setup,
+            issuer,
+            case,
+            port: setup.port,
+            backend,
+        };
+        if case.has_tls() {
+            files.write_certificate()?;
+        }
+        Ok(files)
+    }
+
     /// Joins a text for each route, from its number and its path.
     fn routes(&self, text: impl Fn(usize, &str) -> String) -> String {
         let paths = self.case.paths();
@@ -135,8 +154,20 @@ impl Files<'_> {
         let mut requests = format!(
             "version = 1\n[[service]]\nname = 'backend'\nendpoints = ['http://127.0.0.1:{backend}']\n"
         );
+        let mut auth = "";
+        if self.case == Case::Jwt {
+            let jwks = self.setup.write("jwks.json", &self.issuer.jwks)?;
+            requests += &format!(
+                "[[auth]]\nname = 'users'\njwt = {{ issuer = '{}', audience = '{}', jwks = {jwks:?} }}\n",
+                issuer::NAME,
+                issuer::AUDIENCE
+            );
+            auth = "auth = ['users']\n";
+        }
         requests += &self.routes(|number, path| {
-            format!("[[route]]\nname = 'route-{number}'\npath = '{path}'\nservice = 'backend'\n")
+            format!(
+                "[[route]]\nname = 'route-{number}'\npath = '{path}'\nservice = 'backend'\n{auth}"
+            )
         });
         let mut host = String::new();
         if self.case.has_limit() {
@@ -150,7 +181,7 @@ impl Files<'_> {
         if self.case.has_log() {
             host += &format!("log.access = {log:?}\n");
         }
-        if self.case == Case::Tls {
+        if self.case.has_tls() {
             host += &format!("https.certificates = {:?}\n", log.with_file_name(""));
             return self.setup.gate_with("https", &requests, &host);
         }
@@ -190,8 +221,13 @@ impl Files<'_> {
             Case::Tls => {
                 "ssl http2; ssl_protocols TLSv1.3; ssl_certificate site.crt; ssl_certificate_key site.key"
             }
-            // The default buffers are small, and overflow into files.
-            Case::Large => "; proxy_buffering off; proxy_buffer_size 64k; proxy_buffers 4 64k",
+            Case::TlsHttp1 => {
+                "ssl; ssl_protocols TLSv1.3; ssl_certificate site.crt; ssl_certificate_key site.key"
+            }
+            // The default buffers are small, overflow into files, and hold events back.
+            Case::Large | Case::Browser | Case::Events => {
+                "; proxy_buffering off; proxy_buffer_size 64k; proxy_buffers 4 64k"
+            }
             _ => "",
         };
         let (http, server) = self.nginx_features();
@@ -269,8 +305,31 @@ impl Files<'_> {
         lines
     }
 
+    /// Returns the lines of HAProxy that check a JWT.
+    fn haproxy_jwt(&self) -> Result<String> {
+        self.setup.write("issuer.pem", &self.issuer.pem)?;
+        let conditions = [
+            "jwt_header_query('$.alg') -m str RS256".to_owned(),
+            format!("jwt_payload_query('$.iss') -m str {}", issuer::NAME),
+            format!("jwt_payload_query('$.aud') -m str {}", issuer::AUDIENCE),
+            "jwt_payload_query('$.exp','int'),sub(txn.now) -m int gt 0".to_owned(),
+            "jwt_verify(RS256,issuer.pem) -m int 1".to_owned(),
+        ];
+        let conditions = conditions.map(|one| format!("{{ http_auth_bearer,{one} }}"));
+        Ok(format!(
+            "\nhttp-request set-var(txn.now) date\nhttp-request deny deny_status 401 unless {}",
+            conditions.join(" ")
+        ))
+    }
+
     fn haproxy(&self) -> Result<Command> {
-        let features = self.haproxy_features();
+        let mut features = self.haproxy_features();
+        match self.case {
+            Case::Jwt => features += &self.haproxy_jwt()?,
+            // Otherwise it lets the kernel hold events back, for up to 200 ms.
+            Case::Events => features += "\noption http-no-delay",
+            _ => {}
+        }
         let backend = self.backend;
         self.setup.write(
             "routes.map",
@@ -289,10 +348,10 @@ impl Files<'_> {
                 http-reuse always
                 server one 127.0.0.1:{backend}"
         );
-        let tls = if self.case == Case::Tls {
-            "ssl crt site.crt alpn h2"
-        } else {
-            ""
+        let tls = match self.case {
+            Case::Tls => "ssl crt site.crt alpn h2",
+            Case::TlsHttp1 => "ssl crt site.crt alpn http/1.1",
+            _ => "",
         };
         self.setup.haproxy(idle::connections()? as u32, tls, &file)
     }

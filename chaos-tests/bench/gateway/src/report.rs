@@ -1,4 +1,4 @@
-//! The figures of a run, and their bars.
+//! The figures of a run, and the bounds of those that do not depend on the machine's speed.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -7,7 +7,8 @@ use serde::Serialize;
 use weir_bench_servers::{Check, Server, median};
 
 use crate::{
-    load::Case,
+    case::Case,
+    load::Load,
     proxies::Proxy,
     stalled::{MEAN_CONNECTIONS, Memory, Stall},
     threads::Scaling,
@@ -38,9 +39,9 @@ pub(crate) struct Turn {
 }
 
 impl Turn {
-    pub(crate) fn measure(case: Case, server: &Server, seconds: u32) -> Result<Self> {
+    pub(crate) fn measure(load: &Load<'_>, server: &Server, seconds: u32) -> Result<Self> {
         let before = server.process.cpu_time()?;
-        let requests = case.count(server.port, seconds)? as f64;
+        let requests = load.count(seconds)?;
         let cpu = server.process.cpu_time()? - before;
         Ok(Self {
             requests_per_s: requests / f64::from(seconds),
@@ -53,15 +54,15 @@ impl Row {
     /// Takes the medians of `turns`, and measures the p99.
     pub(crate) fn conclude(
         name: Proxy,
-        case: Case,
+        load: &Load<'_>,
         server: &Server,
         turns: &[Turn],
         seconds: u32,
     ) -> Result<Self> {
-        let p99s_ms = (0..TIMED_TURNS).map(|_| case.p99_ms(server.port, seconds));
+        let p99s_ms = (0..TIMED_TURNS).map(|_| load.p99_ms(seconds));
         Ok(Self {
             name,
-            case,
+            case: load.case,
             requests_per_s: median(turns.iter().map(|turn| turn.requests_per_s)),
             cpu_us_per_request: median(turns.iter().map(|turn| turn.cpu_us_per_request)),
             p99_ms: median(p99s_ms.collect::<Result<Vec<_>>>()?.into_iter()),
@@ -98,6 +99,8 @@ pub(crate) struct Report {
     rows: Vec<Row>,
     /// Weir's requests for each CPU second, divided by each rival's: the lowest of all cases.
     ratio: BTreeMap<Proxy, f64>,
+    /// The instructions of a request in the gate, by case.
+    instructions: BTreeMap<String, f64>,
     idle_bytes: BTreeMap<Proxy, f64>,
     threads: Vec<Scaling>,
     checks: Vec<Check>,
@@ -116,15 +119,10 @@ impl Report {
             let lowest = ratio.entry(rival.name).or_insert(speed);
             *lowest = speed.min(*lowest);
             let name = |figure| format!("{}: {figure} ÷ {}", label(rival.case), label(rival.name));
-            let speed = |least| Check::new(name("requests for each CPU second"), speed, least..);
-            let memory = || Check::new(name("memory"), own.memory_mib / rival.memory_mib, ..=1.0);
-            match rival.name {
-                Proxy::Nginx | Proxy::Haproxy if Case::CONTESTED.contains(&rival.case) => {
-                    checks.push(speed(1.1))
-                }
-                Proxy::Nginx => checks.push(speed(0.8)),
-                Proxy::Envoy => checks.extend([speed(1.0), memory()]),
-                _ => {}
+            checks.push(Check::new(name("requests for each CPU second"), speed, ..));
+            if rival.name == Proxy::Envoy {
+                let memory = own.memory_mib / rival.memory_mib;
+                checks.push(Check::new(name("memory"), memory, ..));
             }
         }
         for (case, name) in [
@@ -139,22 +137,29 @@ impl Report {
                 Check::new(
                     format!("{name} ÷ 50, requests for each CPU second"),
                     speed,
-                    0.9..,
+                    ..,
                 ),
                 Check::new(
                     format!("{name}: memory, MB"),
                     many.memory_mib * MIB / 1e6,
-                    ..=100.0,
+                    ..,
                 ),
             ]);
         }
         Self {
             rows,
             ratio,
+            instructions: BTreeMap::new(),
             idle_bytes: BTreeMap::new(),
             threads: Vec::new(),
             checks,
         }
+    }
+
+    pub(crate) fn add_instructions(&mut self, case: Case, count: f64, bound: f64) {
+        let name = format!("{}: instructions of a request", label(case));
+        self.checks.push(Check::new(name, count.round(), ..=bound));
+        self.instructions.insert(label(case), count.round());
     }
 
     /// Adds the memory of an idle connection. That of Weir comes first.
@@ -166,7 +171,7 @@ impl Report {
         self.checks.push(Check::new(name, bytes.round(), ..));
         if let Some(own) = self.idle_bytes.get(&Proxy::Weir) {
             let name = format!("memory of an idle connection ÷ {}", label(proxy));
-            self.checks.push(Check::new(name, own / bytes, ..=1.0));
+            self.checks.push(Check::new(name, own / bytes, ..));
         }
         self.idle_bytes.insert(proxy, bytes);
     }
@@ -214,7 +219,7 @@ impl Report {
                 scaling.decisions_per_s.round(),
                 ..,
             ),
-            Check::new(name("two threads ÷ one"), scaling.ratio, 1.8..),
+            Check::new(name("two threads ÷ one"), scaling.ratio, ..),
             Check::new(
                 name("the same with two engines"),
                 scaling.ratio_without_sharing,
@@ -251,7 +256,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_ratio_is_the_lowest_of_all_cases_and_one_missed_bar_fails_the_run() {
+    fn the_ratio_is_the_lowest_of_all_cases_and_only_a_count_fails_the_run() {
         let row = |(name, case, cpu_us_per_request)| Row {
             name,
             case,
@@ -266,8 +271,10 @@ mod tests {
             (Proxy::Weir, Case::Http2, 20.0),
             (Proxy::Nginx, Case::Http2, 15.0),
         ];
-        assert!(Report::new(rows.map(row)[..2].into()).has_passed());
-        let report = Report::new(rows.map(row).into());
+        let mut report = Report::new(rows.map(row).into());
+        report.add_instructions(Case::Http1, 100.0, 100.0);
+        assert!(report.has_passed());
+        report.add_instructions(Case::Post, 101.0, 100.0);
         assert!(!report.has_passed());
         assert_eq!(Vec::from_iter(report.ratio), [(Proxy::Nginx, 0.75)]);
     }

@@ -15,7 +15,7 @@ use nix::sys::time::TimeVal;
 use serde::Serialize;
 use weir_bench_servers::Server;
 
-use crate::load::Case;
+use crate::case::Case;
 
 /// The number of connections whose mean is a figure.
 pub(crate) const MEAN_CONNECTIONS: u64 = 2_000;
