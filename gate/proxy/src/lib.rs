@@ -9,6 +9,7 @@ mod address;
 mod body;
 mod cause;
 mod client;
+mod driver;
 mod exchange;
 mod figures;
 mod gateway;

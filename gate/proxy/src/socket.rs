@@ -179,6 +179,38 @@ impl State {
         reader.wake();
     }
 
+    /// Reads from the stream itself. After `Pending`, its next bytes wake the pump.
+    fn poll_directly(
+        &mut self,
+        socket: &Arc<Shared>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let room = buffer.remaining();
+        let pump = Waker::from(socket.clone());
+        let pump = &mut Context::from_waker(&pump);
+        let read = match self.turn_bytes < MAX_TURN_BYTES {
+            true => Pin::new(&mut self.stream).poll_read(pump, buffer),
+            false => pin!(yield_now())
+                .poll(pump)
+                .map(|()| unreachable!("its first poll yields")),
+        };
+        let length = room - buffer.remaining();
+        match read {
+            Poll::Pending => self.turn_bytes = 0,
+            // The kernel reports a reset only once. It must not pass for the end of the stream.
+            Poll::Ready(Ok(()))
+                if length == 0 && self.write_error == Some(io::ErrorKind::ConnectionReset) =>
+            {
+                return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
+            }
+            Poll::Ready(_) => {
+                self.is_bulk = length >= MAX_PUMPED_BYTES;
+                self.turn_bytes += length as u32;
+            }
+        }
+        read
+    }
+
     /// Sends the output for the pump, which is woken again if the kernel takes only a part.
     #[inline]
     fn send(&mut self, socket: &Arc<Shared>) {
@@ -217,41 +249,26 @@ impl AsyncRead for Socket {
                 reader.clone_from(cx.waker());
                 return Poll::Pending;
             }
-            let room = buffer.remaining();
             let mut input = replace(&mut state.input, Ok(Vec::new()))?;
-            if !input.is_empty() {
-                let length = input.len().min(room);
-                buffer.put_slice(&input[..length]);
-                discard(&mut input, length);
-                state.input = Ok(input);
-                return Poll::Ready(Ok(()));
-            }
-            let pump = Waker::from(self.0.clone());
-            let pump = &mut Context::from_waker(&pump);
-            let read = match state.turn_bytes < MAX_TURN_BYTES {
-                true => Pin::new(&mut state.stream).poll_read(pump, buffer),
-                false => pin!(yield_now())
-                    .poll(pump)
-                    .map(|()| unreachable!("its first poll yields")),
-            };
-            let length = room - buffer.remaining();
-            match read {
-                Poll::Pending => {
+            if input.is_empty() {
+                let read = state.poll_directly(&self.0, buffer);
+                if read.is_pending() {
                     state.reader = Some(cx.waker().clone());
-                    state.turn_bytes = 0;
                 }
-                // The kernel reports a reset only once. It must not pass for the end of the stream.
-                Poll::Ready(Ok(()))
-                    if length == 0 && state.write_error == Some(io::ErrorKind::ConnectionReset) =>
-                {
-                    return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
-                }
-                Poll::Ready(_) => {
-                    state.is_bulk = length >= MAX_PUMPED_BYTES;
-                    state.turn_bytes += length as u32;
-                }
+                return read;
             }
-            read
+            let length = input.len().min(buffer.remaining());
+            buffer.put_slice(&input[..length]);
+            discard(&mut input, length);
+            state.input = Ok(input);
+            // The pump has left the rest of a long message in the kernel.
+            if length == MAX_PUMPED_BYTES && buffer.remaining() > 0 {
+                if let Poll::Ready(Err(error)) = state.poll_directly(&self.0, buffer) {
+                    state.input = Err(error);
+                }
+                state.is_bulk = true;
+            }
+            Poll::Ready(Ok(()))
         })
     }
 }

@@ -4,7 +4,9 @@
 //! frame out of h2 without opening the window.
 
 pub(crate) mod allowance;
+pub(crate) mod arrival;
 pub(crate) mod budget;
+mod download;
 pub(crate) mod heads;
 mod inbox;
 pub(crate) mod intake;
@@ -27,7 +29,8 @@ use hyper::body::Incoming;
 use thiserror::Error;
 use weir_fields::content_length;
 
-use self::{inbox::Inbox, intake::Intake};
+use self::{download::Download, inbox::Inbox, intake::Intake};
+use crate::driver::Driver;
 
 /// The size of the parts in which a body is passed on after the gate has read it.
 const REPLAYED_PART_BYTES: usize = 16 << 10;
@@ -46,8 +49,9 @@ pub(crate) struct Inbound(Source);
 enum Source {
     /// The unread bytes of a body that has arrived with its head.
     Whole(Bytes),
-    /// It may be part of a count of unread bodies.
+    /// The body of a request. It is part of a count of unread bodies until its end.
     Http1(Incoming, Option<Rc<Cell<u32>>>),
+    Download(Download),
     Http2(Inbox),
     Replayed(Box<Replayed>),
 }
@@ -85,6 +89,11 @@ impl Inbound {
         Self(Source::Http1(body, Some(unread.clone())))
     }
 
+    /// Returns the body of a response on the connection whose work `driver` has.
+    pub(crate) const fn download(body: Incoming, driver: Rc<Driver>) -> Self {
+        Self(Source::Download(Download::new(body, driver)))
+    }
+
     /// Returns a body that begins with bytes which were taken from `rest`.
     pub(crate) fn replayed(read: Bytes, rest: Self) -> Self {
         Self(Source::Replayed(Box::new(Replayed { read, rest })))
@@ -97,9 +106,13 @@ impl Inbound {
             .is_none_or(|length| length > allowance::SMALL_BYTES as u64)
     }
 
-    /// Returns true if the gate has read the body to its end, for a limit.
+    /// Returns true if the gate has read the body to its end, with its head or for a limit.
     pub(crate) fn is_received(&self) -> bool {
-        matches!(&self.0, Source::Replayed(replayed) if replayed.rest.is_end_stream())
+        match &self.0 {
+            Source::Whole(_) => true,
+            Source::Replayed(replayed) => replayed.rest.is_end_stream(),
+            _ => false,
+        }
     }
 
     /// Keeps other bodies of its connection from holding this one up, since they may be waiting for its request to end.
@@ -107,15 +120,7 @@ impl Inbound {
         match &self.0 {
             Source::Http2(inbox) => inbox.make_urgent(),
             Source::Replayed(replayed) => replayed.rest.make_urgent(),
-            Source::Whole(_) | Source::Http1(..) => {}
-        }
-    }
-
-    /// Takes all bytes of a body that has arrived with its head.
-    pub(crate) fn take_whole(&mut self) -> Option<Bytes> {
-        match &mut self.0 {
-            Source::Whole(bytes) => Some(take(bytes)),
-            _ => None,
+            Source::Whole(_) | Source::Http1(..) | Source::Download(_) => {}
         }
     }
 
@@ -133,12 +138,6 @@ impl Inbound {
 impl From<Bytes> for Inbound {
     fn from(body: Bytes) -> Self {
         Self(Source::Whole(body))
-    }
-}
-
-impl From<Incoming> for Inbound {
-    fn from(body: Incoming) -> Self {
-        Self(Source::Http1(body, None))
     }
 }
 
@@ -163,6 +162,7 @@ impl Body for Inbound {
                 }
                 Poll::Ready(frame.map(Ok))
             }
+            Source::Download(download) => download.poll_frame(cx),
             Source::Http2(inbox) => inbox.poll_frame(cx),
             Source::Replayed(replayed) => match replayed.read.len().min(REPLAYED_PART_BYTES) {
                 0 => Pin::new(&mut replayed.rest).poll_frame(cx),
@@ -176,6 +176,7 @@ impl Body for Inbound {
         match &self.0 {
             Source::Whole(bytes) => bytes.is_empty(),
             Source::Http1(body, _) => body.is_end_stream(),
+            Source::Download(download) => download.is_end_stream(),
             Source::Http2(inbox) => inbox.is_read(),
             Source::Replayed(replayed) => replayed.is_end_stream(),
         }
@@ -186,6 +187,7 @@ impl Body for Inbound {
         match &self.0 {
             Source::Whole(bytes) => SizeHint::with_exact(bytes.len() as u64),
             Source::Http1(body, _) => body.size_hint(),
+            Source::Download(download) => download.size_hint(),
             Source::Http2(inbox) => inbox
                 .bytes_left()
                 .map(SizeHint::with_exact)

@@ -97,20 +97,6 @@ impl Answer {
         None
     }
 
-    /// Takes and counts the whole body, if it is in memory.
-    pub(crate) fn take_whole(&mut self) -> Option<Bytes> {
-        let exchange = self.exchange.as_mut()?;
-        let bytes = match &mut self.content {
-            Content::Own(bytes) => take_own(bytes, exchange),
-            Content::Service(body, _) => body
-                .take_whole()
-                .inspect(|data| count_data(data, exchange))?,
-            Content::CutOff(..) | Content::Tunnel(..) => return None,
-        };
-        self.complete();
-        Some(bytes)
-    }
-
     /// Waits until the parts that the body has returned are sent.
     pub(crate) fn poll_sent(&self, cx: &Context<'_>) -> Poll<()> {
         self.ration.poll_sent(cx)
@@ -168,22 +154,11 @@ fn blame(error: Incomplete, exchange: &mut Exchange, lease: &mut Lease) -> Cause
     }
 }
 
-/// Takes and counts the body of the gate's own response.
-fn take_own(body: &mut Bytes, exchange: &mut Exchange) -> Bytes {
-    exchange.bytes = body.len() as u64;
-    std::mem::take(body)
-}
-
-/// Counts bytes of a service's body, for the log and for limits with a cost.
-fn count_data(data: &Bytes, exchange: &mut Exchange) {
-    exchange.bytes += data.len() as u64;
-    exchange.pass.read_answer(data);
-}
-
 /// Counts a frame of a service's body.
 fn count(frame: &Frame<Bytes>, exchange: &mut Exchange, lease: &mut Lease) {
     if let Some(data) = frame.data_ref() {
-        count_data(data, exchange);
+        exchange.bytes += data.len() as u64;
+        exchange.pass.read_answer(data);
     } else if let Some(trailers) = frame.trailers_ref() {
         exchange.grpc_status.read(trailers);
         if !has_grpc_error(trailers) {
@@ -210,16 +185,12 @@ impl Body for Answer {
             (Content::Service(body, lease), Some(exchange)) => (body, lease, exchange),
             (Content::CutOff(_, error), _) => return Poll::Ready(Some(Err(*error))),
             (Content::Own(bytes), Some(exchange)) if !bytes.is_empty() => {
-                return Poll::Ready(Some(Ok(Frame::data(take_own(bytes, exchange)))));
+                exchange.bytes = bytes.len() as u64;
+                return Poll::Ready(Some(Ok(Frame::data(std::mem::take(bytes)))));
             }
             _ => return Poll::Ready(None),
         };
         ready!(this.ration.poll_room(exchange.client.worker.budget(), cx));
-        if exchange.bytes > 0
-            && let Some(link) = lease.http1()
-        {
-            link.read_now();
-        }
         let Poll::Ready(frame) = Pin::new(&mut *body).poll_frame(cx) else {
             exchange.watch.enter(exchange.pause);
             return Poll::Pending;

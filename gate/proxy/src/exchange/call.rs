@@ -27,6 +27,7 @@ use crate::{
 use crate::{
     headers,
     hints::Hints,
+    simple,
     throttle::{NoSlot, Slot},
 };
 
@@ -207,11 +208,12 @@ impl Call<'_> {
             };
             lease.note_request(&self.head.headers);
             *self.is_sent = true;
-            let sent = if self.upload.is_end_stream()
-                && let Some(link) = lease.http1()
-                && let Some(request) = link.encode_simple(self.head)
+            let sent = if let Some(link) = lease.http1()
+                && let Some(length) = self.upload.short_length()
+                && let Some(request) = simple::encode_request(self.head, length)
+                && self.upload.has_arrived()
             {
-                link.send_simple(request, self.head).await
+                link.send_simple(request, self.head, &mut self.upload).await
             } else {
                 let sending = lease.send(self.take_request(keeps_head, is_http2));
                 sending.await

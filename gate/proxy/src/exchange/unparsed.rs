@@ -43,7 +43,10 @@ pub(crate) fn refuse(
     let mut response = refusal.closing().into_response(false);
     exchange.answer(response.status(), verdict, response.headers_mut());
     exchange.bytes = response.body().len() as u64;
-    simple::encode_response(&response, response.body(), || exchange.client.worker.date())
+    let date = || exchange.client.worker.date();
+    let mut bytes = simple::encode_response(&response, Some(exchange.bytes), date);
+    bytes.extend_from_slice(response.body());
+    bytes
 }
 
 /// Reports a head that has ended without a response of the gate, with the cause that `watch` has.

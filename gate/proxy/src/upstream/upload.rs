@@ -2,11 +2,12 @@
 
 use std::{
     cell::{Cell, RefCell},
+    future::ready,
     mem::take,
     pin::Pin,
     rc::Rc,
     sync::Arc,
-    task::{Context, Poll, ready},
+    task::{Context, Poll, Waker, ready},
     time::{Duration, Instant},
 };
 
@@ -19,7 +20,7 @@ use tokio::{sync::Notify, time::timeout};
 
 use super::checkpoint::Checkpoint;
 use crate::{
-    body::{Inbound, budget::Budget, ration::Ration},
+    body::{Inbound, allowance::SMALL_READ_BYTES, budget::Budget, ration::Ration},
     watch::{Phase, Watch},
 };
 
@@ -107,7 +108,7 @@ struct Reading {
     last: Option<Bytes>,
     /// All bytes that the present attempt has read, if they are kept.
     copy: Option<Vec<u8>>,
-    /// The bytes of an earlier attempt, or those that wait at the checkpoint. They come first.
+    /// The bytes of an earlier attempt, or those that were read ahead or wait at the checkpoint. They come first.
     repeated: Bytes,
     /// The wait at the checkpoint, or for the service's `100 Continue`. hyper sends the client its own at the first
     /// read.
@@ -152,6 +153,17 @@ impl Upload {
 
     pub(crate) fn set_checkpoint(&self, checkpoint: Checkpoint) {
         self.with(|reading| reading.checkpoint = Some(checkpoint));
+    }
+
+    /// Returns its length if that is known, and so small that a socket takes the body at once.
+    pub(crate) fn short_length(&self) -> Option<usize> {
+        let length = usize::try_from(self.size_hint().exact()?).ok();
+        length.filter(|&length| length <= SMALL_READ_BYTES)
+    }
+
+    /// Returns true if the whole body can be read without a wait.
+    pub(crate) fn has_arrived(&self) -> bool {
+        self.with(Reading::read_ahead).unwrap_or(true)
     }
 
     /// Keeps the bytes of the attempt that begins, for [`Self::rewind`].
@@ -250,6 +262,25 @@ impl Reading {
         Poll::Ready(Ok(
             data.map(|part| self.ration.issue(part, is_last, &self.budget))
         ))
+    }
+
+    /// Takes the first part from the client, if it is there and nothing has to permit it. Returns true if it is the last.
+    fn read_ahead(&mut self) -> bool {
+        if self.consent.is_some() || self.checkpoint.is_some() {
+            return false;
+        }
+        if self.repeated.is_empty() {
+            match self.poll_client(&mut Context::from_waker(Waker::noop())) {
+                Poll::Ready(Ok(part)) => self.repeated = part.unwrap_or_default(),
+                Poll::Ready(Err(error)) => {
+                    self.report.error.set(Some(error));
+                    self.consent = Some(ready(Err(error)).boxed_local());
+                    return false;
+                }
+                Poll::Pending => {}
+            }
+        }
+        self.has_ended
     }
 
     fn is_complete(&self) -> bool {

@@ -12,19 +12,21 @@ use futures::FutureExt as _;
 use http::Response;
 use tokio::io::AsyncWriteExt as _;
 
-use super::{Parked, general};
+use super::{Parked, general, linger};
 use crate::{
+    body::Inbound,
+    cause::Cause,
     client::stream::Transport,
     exchange::{answer::Answer, request, state::Client},
-    simple,
+    simple::{self, Interruption, Writer},
     socket::poll_bytes,
     watch::Watch,
 };
 
 /// The outcome of a simple request.
 enum Reply {
-    /// The bytes of a response, and its emptied body. The request lasts until that is dropped.
-    Simple(Vec<u8>, Answer),
+    /// A response with a simple head. The request lasts until that is dropped.
+    Simple(Writer<Answer>),
     /// A response that only hyper can write.
     General(Box<Response<Answer>>),
     /// The client has left.
@@ -38,13 +40,8 @@ pub(super) async fn serve(
     (mut transport, mut unread): Parked,
     is_busy: bool,
 ) -> io::Result<Option<Parked>> {
-    let handling = simple::parse_request(&unread).map(|request| {
-        request::handle(
-            client.clone(),
-            watch.clone(),
-            request.map(|()| Bytes::new().into()),
-        )
-    });
+    let handling = simple::parse_request(&unread)
+        .map(|request| request::handle(client.clone(), watch.clone(), request.map(Inbound::from)));
     let mut prepared = None;
     if let Some(mut handling) = handling {
         let mut next = Bytes::new();
@@ -57,11 +54,23 @@ pub(super) async fn serve(
         .await;
         drop(handling);
         match reply {
-            Reply::Simple(bytes, _body) => {
+            Reply::Simple(mut writer) => {
                 drop(unread);
-                transport.write_all(&bytes).await?;
-                transport.flush().await?;
-                return Ok(Some((transport, next)));
+                let sending = poll_fn(|cx| match writer.poll_send(&mut transport, cx) {
+                    Poll::Pending if has_left(&mut transport, &mut next, cx) => {
+                        Poll::Ready(Err(Interruption::Transport))
+                    }
+                    sent => sent,
+                });
+                match sending.await {
+                    Ok(()) => return Ok(Some((transport, next))),
+                    Err(Interruption::Transport) => watch.set_cause(Cause::Cancelled),
+                    Err(Interruption::Body) => {}
+                }
+                drop((writer, next));
+                return Box::pin(linger::close(transport, watch))
+                    .await
+                    .map(|()| None);
             }
             Reply::General(response) => {
                 // hyper has to read the request before it writes a response.
@@ -93,13 +102,10 @@ fn has_left(transport: &mut Box<dyn Transport>, next: &mut Bytes, cx: &mut Conte
 }
 
 impl Reply {
-    fn of(mut response: Response<Answer>, client: &Client) -> Self {
-        if simple::has_simple_head(&response)
-            && let Some(body) = response.body_mut().take_whole()
-        {
-            let bytes = simple::encode_response(&response, &body, || client.worker.date());
-            return Self::Simple(bytes, response.into_body());
+    fn of(response: Response<Answer>, client: &Client) -> Self {
+        match simple::has_simple_head(&response) {
+            true => Self::Simple(Writer::new(response, || client.worker.date())),
+            false => Self::General(Box::new(response)),
         }
-        Self::General(Box::new(response))
     }
 }

@@ -1,17 +1,12 @@
 //! The general path of HTTP/1, on which hyper reads requests and writes responses.
 
-use std::{
-    cell::Cell,
-    convert::Infallible,
-    future::{poll_fn, ready},
-    io,
-    rc::Rc,
-    task::Poll,
-};
+use std::{cell::Cell, convert::Infallible, future::poll_fn, io, rc::Rc, task::Poll};
 
 use bytes::Bytes;
 use futures::FutureExt as _;
-use http::{Request, Response};
+use http::{Request, Response, Version};
+use http_body::Body as _;
+use http_body_util::BodyExt as _;
 use hyper::{body::Incoming, server::conn::http1::Builder, service::service_fn};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncWriteExt as _, copy_bidirectional};
@@ -33,7 +28,8 @@ use crate::{
     watch::{Phase, Watch},
 };
 
-/// Serves requests until the connection ends, or can be parked. A busy one is parked only after a pause.
+/// Serves requests until the connection ends, or can be parked. A busy one whose last request had a body or another
+/// version is parked only after a pause, since its next request will probably need hyper too.
 ///
 /// `prepared` is the response to the first request, if the fast path has handled that.
 pub(super) async fn serve(
@@ -59,10 +55,13 @@ pub(super) async fn serve(
     };
     let tunnel = Cell::new(None);
     let has_served = Cell::new(false);
+    let stays = Cell::new(false);
     let unread_bodies = Rc::new(Cell::new(0));
     let service = service_fn(|request: Request<Incoming>| {
         owes_response.set(true);
         has_served.set(true);
+        let is_plain = request.body().is_end_stream() && request.version() == Version::HTTP_11;
+        stays.set(is_busy && !is_plain);
         // A connection has one request at a time, also with pipelining.
         ending.end();
         let ending = ending.clone();
@@ -70,7 +69,12 @@ pub(super) async fn serve(
         let owes_response = &owes_response;
         let request = request.map(|body| Inbound::counted(body, &unread_bodies));
         let handling = match prepared.take() {
-            Some(response) => ready(response).map(|response| *response).left_future(),
+            Some(response) => Box::pin(async {
+                // hyper closes a connection whose body stays unread. The fast path had all of this one.
+                let _ = request.into_body().collect().await;
+                *response
+            })
+            .left_future(),
             None => request::handle(client.clone(), watch.clone(), request).right_future(),
         };
         handling.map(move |mut response| {
@@ -95,7 +99,7 @@ pub(super) async fn serve(
             && !owes_response.get()
             && is_flushed.get();
         match ended {
-            Poll::Pending if is_between_requests && (!is_busy || watch.has_paused()) => {
+            Poll::Pending if is_between_requests && (!stays.get() || watch.has_paused()) => {
                 Poll::Ready(None)
             }
             // Once it reads no more, hyper reports its end even if it still holds the end of a response.

@@ -4,19 +4,18 @@ mod lending;
 mod read_to_end;
 
 use std::{
-    cell::RefCell,
     future::poll_fn,
-    rc::{Rc, Weak},
-    task::{Context, Poll, Waker},
+    pin::pin,
+    rc::Rc,
+    task::{Context, Poll},
     time::Duration,
 };
 
 use bytes::Bytes;
-use futures::{
-    FutureExt as _,
-    future::{Fuse, LocalBoxFuture},
-};
+use futures::FutureExt as _;
 use http::{HeaderMap, HeaderName, Request, request::Parts};
+use http_body::Body as _;
+use http_body_util::BodyExt as _;
 use hyper::client::conn::http1::{Builder, SendRequest};
 use hyper_util::rt::TokioIo;
 use tokio::io::AsyncWriteExt as _;
@@ -27,8 +26,11 @@ use crate::{
     body::{
         Inbound,
         allowance::{Allowance, LARGE_READ_BYTES},
+        arrival::poll_arrival,
+        budget::Budget,
         intake::Backlog,
     },
+    driver::Driver,
     hints::Hints,
     simple,
     socket::poll_bytes,
@@ -45,9 +47,6 @@ const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 /// The time by which the gate closes an unused connection before the endpoint does.
 const IDLE_MARGIN: Duration = Duration::from_secs(1);
 
-/// Number of requests that skip the fast path after a response that was not simple, since that is parsed twice.
-const SKIPPED_REQUESTS: u8 = 16;
-
 type Wire = ReadToEnd<Box<dyn Transport>>;
 
 /// A connection. Dropping it cancels its request.
@@ -56,22 +55,9 @@ pub(crate) struct Http1 {
     wire: Borrower<Wire>,
     /// True if the fast path has closed the transport, which hyper does not notice.
     is_closed: bool,
-    requests_to_skip: u8,
-    driver: Weak<RefCell<Driver>>,
+    budget: Budget,
+    driver: Rc<Driver>,
     _task: Task,
-}
-
-/// The work of the connection, and the task that does it.
-struct Driver {
-    connection: Fuse<LocalBoxFuture<'static, ()>>,
-    task: Waker,
-}
-
-impl Driver {
-    fn poll(&mut self) -> Poll<()> {
-        self.connection
-            .poll_unpin(&mut Context::from_waker(&self.task))
-    }
 }
 
 impl Http1 {
@@ -85,33 +71,17 @@ impl Http1 {
                 .writev(true)
                 .handshake(TokioIo::new(transport))
                 .await?;
-            let owned = Rc::new(RefCell::new(Driver {
-                connection: connection.with_upgrades().map(drop).boxed_local().fuse(),
-                task: Waker::noop().clone(),
-            }));
-            let driver = Rc::downgrade(&owned);
-            let _task = Task::spawn(poll_fn(move |cx| {
-                let mut driver = owned.borrow_mut();
-                driver.task.clone_from(cx.waker());
-                driver.poll()
-            }));
+            let (driver, _task) = Driver::spawn(connection.with_upgrades().map(drop));
             Ok(Self {
                 sender,
                 wire,
                 is_closed: false,
-                requests_to_skip: 0,
+                budget: backlog.budget.clone(),
                 driver,
                 _task,
             })
         });
         connected.await
-    }
-
-    /// Reads on in the caller's task, which can then forward the bytes while they are in the processor's cache.
-    pub(crate) fn read_now(&self) {
-        if let Some(driver) = self.driver.upgrade() {
-            let _ = driver.borrow_mut().poll();
-        }
     }
 
     /// Returns true if it can take a request now.
@@ -133,28 +103,30 @@ impl Http1 {
         self.sender.ready().await.is_ok()
     }
 
-    /// Returns the bytes of a request without a body, if it takes the fast path.
-    pub(crate) fn encode_simple(&mut self, head: &Parts) -> Option<Vec<u8>> {
-        if self.requests_to_skip > 0 {
-            self.requests_to_skip -= 1;
-            return None;
-        }
-        simple::encode_request(head)
-    }
-
-    /// Sends the bytes of a [simple] request with this head, and reads the response in the caller's task.
-    pub(crate) async fn send_simple(&mut self, request: Vec<u8>, head: &Parts) -> Sent {
+    /// Sends the bytes of a [simple] head and its whole body, and reads the response in the caller's task.
+    pub(crate) async fn send_simple(
+        &mut self,
+        mut request: Vec<u8>,
+        head: &Parts,
+        upload: &mut Upload,
+    ) -> Sent {
         let unsent = || Failure::Unsent(Box::new(head.clone()));
         let mut wire = self.wire.take().ok_or_else(unsent)?;
         if !poll_fn(|cx| Poll::Ready(is_quiet(&mut wire, cx))).await {
             return Err(unsent());
+        }
+        while !upload.is_end_stream()
+            && let Some(frame) = upload.frame().await
+        {
+            let part = frame.map_err(|_| Failure::Broken)?.into_data();
+            request.extend_from_slice(&part.unwrap_or_default());
         }
         wire.write_all(&request)
             .await
             .map_err(|_| Failure::Broken)?;
         drop(request);
         wire.flush().await.map_err(|_| Failure::Broken)?;
-        let read = poll_fn(|cx| poll_bytes(&mut wire, cx)).await;
+        let read = poll_fn(|cx| poll_arrival(&mut wire, &self.budget, cx)).await;
         let bytes = read
             .ok()
             .filter(|bytes| !bytes.is_empty())
@@ -168,23 +140,22 @@ impl Http1 {
 
     /// Lets hyper watch the unused transport for its end.
     fn give_back(&mut self, mut wire: Wire) {
-        match self.driver.upgrade() {
-            Some(driver)
-                if is_quiet(&mut wire, &mut Context::from_waker(&driver.borrow().task)) =>
-            {
-                self.wire.give_back(wire)
-            }
-            _ => self.is_closed = true,
+        match is_quiet(&mut wire, &mut Context::from_waker(self.driver.waker())) {
+            true => self.wire.give_back(wire),
+            false => self.is_closed = true,
         }
     }
 
     /// Lets hyper read a response that is not simple. It does so only after a request, so it gets a stand-in.
     async fn hand_over(&mut self, wire: Wire, start: Bytes, head: &Parts) -> Sent {
-        self.requests_to_skip = SKIPPED_REQUESTS;
         self.wire.hand_over(wire, start);
         let mut stand_in = Request::default();
         Hints::pass_on(head, &mut stand_in);
-        self.send(stand_in).await.map_err(|_| Failure::Broken)
+        let driver = self.driver.clone();
+        // The request is made within the driver's poll, where it does not wake the connection's own task.
+        let mut sending = pin!(async { self.send(stand_in).await });
+        let sent = poll_fn(|cx| driver.poll(cx, |cx| sending.poll_unpin(cx)));
+        sent.await.map_err(|_| Failure::Broken)
     }
 
     pub(crate) fn send(
@@ -196,10 +167,11 @@ impl Http1 {
                 hints.offer(early.status(), early.headers())
             });
         }
+        let driver = self.driver.clone();
         self.sender
             .try_send_request(request)
             .map(|sent| match sent {
-                Ok(response) => Ok(response.map(Inbound::from)),
+                Ok(response) => Ok(response.map(|body| Inbound::download(body, driver))),
                 Err(mut error) => Err(match error.take_message() {
                     Some(request) => Failure::Unsent(Box::new(request.into_parts().0)),
                     None => Failure::Broken,
