@@ -80,6 +80,13 @@ impl Driver {
         (driver, task)
     }
 
+    /// Drops the work, and begins another.
+    pub(crate) fn replace(&self, work: impl Future<Output = ()> + 'static) {
+        self.alarm.is_due.store(true, SeqCst);
+        *self.work.borrow_mut() = work.boxed_local().fuse();
+        let _ = self.poll(&Context::from_waker(Waker::noop()), |_| Poll::Ready(()));
+    }
+
     /// Returns the waker that makes the work due.
     pub(crate) const fn waker(&self) -> &Waker {
         &self.waker

@@ -98,7 +98,6 @@ impl Worker {
         if self.shortages.replace(shortages) == shortages && budget.held() <= budget.max() {
             return;
         }
-        self.pools.free_buffers();
         let closed = self.watches.free_buffers();
         if self.budget_warning.claim(Instant::now()) {
             warn!(

@@ -48,9 +48,12 @@ impl Allowance {
         }
     }
 
-    /// Returns true if its buffers count in the budget.
-    pub(crate) const fn counts_in_budget(&self) -> bool {
-        self.holding.bytes() > 0
+    /// Returns an allowance for new, small buffers on the same connection, if these count in the budget.
+    pub(crate) fn successor(&self) -> Option<Self> {
+        (self.holding.bytes() > 0).then(|| Self {
+            moved_bytes: self.moved_bytes,
+            ..Self::new(self.holding.budget())
+        })
     }
 
     /// Reads a part of a body, and allows larger parts if that one was as large as it could be.

@@ -3,24 +3,22 @@
 use std::{
     cell::RefCell,
     io,
-    mem::MaybeUninit,
-    pin::Pin,
+    mem::take,
+    pin::pin,
     task::{Context, Poll, ready},
 };
 
-use bytes::Bytes;
-use tokio::io::{AsyncRead, ReadBuf};
+use bytes::{BufMut as _, Bytes};
+use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 use super::{
-    allowance::SMALL_READ_BYTES,
+    allowance::{LARGE_READ_BYTES, SMALL_READ_BYTES},
     budget::{Budget, Holding},
 };
 
-/// The most that is read while the budget is ample. The rest of a longer message is left to hyper.
-const MAX_BYTES: usize = 64 << 10;
-
 thread_local! {
-    static BUFFER: RefCell<Box<[MaybeUninit<u8>]>> = RefCell::new(Box::new_uninit_slice(MAX_BYTES));
+    /// The room for a read. It is empty between two of them.
+    static BUFFER: RefCell<Vec<u8>> = RefCell::default();
 }
 
 /// Bytes beyond the buffer that every connection may have. They count in the budget until their last slice is dropped.
@@ -42,19 +40,24 @@ pub(crate) fn poll_arrival(
     cx: &mut Context<'_>,
 ) -> Poll<io::Result<Bytes>> {
     let room = if budget.is_ample() {
-        MAX_BYTES
+        LARGE_READ_BYTES
     } else {
         SMALL_READ_BYTES
     };
     BUFFER.with_borrow_mut(|buffer| {
-        let mut buffer = ReadBuf::uninit(&mut buffer[..room]);
-        ready!(Pin::new(transport).poll_read(cx, &mut buffer))?;
-        let bytes = buffer.filled().to_vec();
-        if bytes.len() <= SMALL_READ_BYTES {
+        buffer.reserve_exact(LARGE_READ_BYTES);
+        let length = ready!(pin!(transport.read_buf(&mut buffer.limit(room))).poll(cx))?;
+        let bytes = if length > buffer.capacity() / 2 {
+            take(buffer)
+        } else {
+            buffer.clone()
+        };
+        buffer.clear();
+        if length <= SMALL_READ_BYTES {
             return Poll::Ready(Ok(bytes.into()));
         }
         let mut _holding = budget.holding();
-        _holding.add(bytes.len());
+        _holding.add(bytes.capacity());
         Poll::Ready(Ok(Bytes::from_owner(Counted { bytes, _holding })))
     })
 }
@@ -67,7 +70,10 @@ mod tests {
 
     #[test]
     fn a_long_read_needs_an_ample_budget_and_counts_in_it() {
-        for (max, expected, held) in [(1 << 30, MAX_BYTES, MAX_BYTES), (0, SMALL_READ_BYTES, 0)] {
+        for (max, expected, held) in [
+            (1 << 30, LARGE_READ_BYTES, LARGE_READ_BYTES),
+            (0, SMALL_READ_BYTES, 0),
+        ] {
             let budget = Budget::new(max);
             let cx = &mut Context::from_waker(Waker::noop());
             let Poll::Ready(Ok(mut bytes)) = poll_arrival(&mut tokio::io::repeat(1), &budget, cx)

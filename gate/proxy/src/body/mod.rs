@@ -106,13 +106,9 @@ impl Inbound {
             .is_none_or(|length| length > allowance::SMALL_BYTES as u64)
     }
 
-    /// Returns true if the gate has read the body to its end, with its head or for a limit.
+    /// Returns true if the gate has read the body to its end, for a limit.
     pub(crate) fn is_received(&self) -> bool {
-        match &self.0 {
-            Source::Whole(_) => true,
-            Source::Replayed(replayed) => replayed.rest.is_end_stream(),
-            _ => false,
-        }
+        matches!(&self.0, Source::Replayed(replayed) if replayed.rest.is_end_stream())
     }
 
     /// Keeps other bodies of its connection from holding this one up, since they may be waiting for its request to end.

@@ -136,13 +136,6 @@ impl Pools {
         });
     }
 
-    /// Closes the unused connections whose buffers count in the budget.
-    pub(crate) fn free_buffers(&self) {
-        for pool in self.by_target.borrow_mut().values_mut() {
-            pool.idle.retain(|idle| !idle.link.http.counts_in_budget());
-        }
-    }
-
     /// Returns a connection for one request.
     pub(crate) async fn lease(
         &self,
@@ -233,7 +226,8 @@ impl Pools {
         }
     }
 
-    fn keep(&self, target: u64, own: Own) {
+    fn keep(&self, target: u64, mut own: Own) {
+        own.link.http.free_buffers();
         own.used_at.set(self.now.get());
         let mut pools = self.by_target.borrow_mut();
         let idle = &mut pools.entry(target).or_default().idle;

@@ -64,7 +64,7 @@ async fn a_service_gets_each_request_once_on_one_connection_whatever_its_respons
 /// Returns text of a length near one at which the gate reads or writes in another way. It looks like messages.
 fn text(random: &mut Rng) -> String {
     let near = random
-        .choice([0, 0, 2_000, 4_096, 8_191, 20_000, 65_536, 200_000])
+        .choice([0, 0, 2_000, 4_096, 8_191, 20_000, 65_536, 131_071, 200_000])
         .unwrap();
     let length = random.usize(near.max(150) - 150..near + 10);
     let pieces = [

@@ -36,7 +36,8 @@ pub(super) fn share<T>(transport: T, allowance: Allowance) -> (Owner<T>, Borrowe
         transport: Some(transport),
         unread: Bytes::new(),
         awaits_stand_in: false,
-        is_flushed: true,
+        // An earlier owner may have left bytes in the buffer of TLS.
+        is_flushed: false,
         allowance,
     }));
     (Owner(Borrower(state.clone())), Borrower(state))
@@ -61,8 +62,14 @@ impl<T> Borrower<T> {
         state.awaits_stand_in = true;
     }
 
-    pub(super) fn counts_in_budget(&self) -> bool {
-        self.lock().allowance.counts_in_budget()
+    /// Takes the transport for good if hyper's buffers have grown, with the allowance for its next owner.
+    pub(super) fn take_from_grown(&self) -> Option<(T, Allowance)> {
+        let mut state = self.lock();
+        let allowance = state
+            .allowance
+            .successor()
+            .filter(|_| state.unread.is_empty())?;
+        Some((state.transport.take()?, allowance))
     }
 
     fn lock(&self) -> MutexGuard<'_, State<T>> {

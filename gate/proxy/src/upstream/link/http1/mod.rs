@@ -64,14 +64,9 @@ impl Http1 {
     pub(crate) async fn connect(target: &Target, backlog: &Rc<Backlog>) -> Result<Self, NoLink> {
         let connected = logged(target, async {
             let transport = ReadToEnd::new(open(target, false).await?);
-            let (transport, wire) = lending::share(transport, Allowance::new(&backlog.budget));
-            let (sender, connection) = Builder::new()
-                .max_header_size(MAX_HEAD_BYTES as usize)
-                .max_buf_size(LARGE_READ_BYTES)
-                .writev(true)
-                .handshake(TokioIo::new(transport))
-                .await?;
-            let (driver, _task) = Driver::spawn(connection.with_upgrades().map(drop));
+            let (sender, wire, work) =
+                start_hyper(transport, Allowance::new(&backlog.budget)).await?;
+            let (driver, _task) = Driver::spawn(work);
             Ok(Self {
                 sender,
                 wire,
@@ -89,9 +84,19 @@ impl Http1 {
         !self.is_closed && self.sender.is_ready()
     }
 
-    /// Returns true if its buffers count in the budget.
-    pub(crate) fn counts_in_budget(&self) -> bool {
-        self.wire.counts_in_budget()
+    /// Gives an unused connection a new state in hyper, if the buffers of the old one have grown. They would keep the
+    /// budget from the bodies that move.
+    pub(crate) fn free_buffers(&mut self) {
+        let Some((transport, allowance)) = self.wire.take_from_grown() else {
+            return;
+        };
+        match start_hyper(transport, allowance).now_or_never() {
+            Some(Ok((sender, wire, work))) => {
+                (self.sender, self.wire) = (sender, wire);
+                self.driver.replace(work);
+            }
+            _ => self.is_closed = true,
+        }
     }
 
     pub(crate) fn is_closed(&self) -> bool {
@@ -178,6 +183,25 @@ impl Http1 {
                 }),
             })
     }
+}
+
+/// Gives a transport to hyper, without any exchange with the endpoint. The last result is the work of the connection.
+async fn start_hyper(
+    transport: Wire,
+    allowance: Allowance,
+) -> hyper::Result<(
+    SendRequest<Upload>,
+    Borrower<Wire>,
+    impl Future<Output = ()>,
+)> {
+    let (transport, wire) = lending::share(transport, allowance);
+    let (sender, connection) = Builder::new()
+        .max_header_size(MAX_HEAD_BYTES as usize)
+        .max_buf_size(LARGE_READ_BYTES)
+        .writev(true)
+        .handshake(TokioIo::new(transport))
+        .await?;
+    Ok((sender, wire, connection.with_upgrades().map(drop)))
 }
 
 /// Returns false if the endpoint has closed the connection, or has sent bytes that belong to no request.
