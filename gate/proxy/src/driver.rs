@@ -120,7 +120,7 @@ impl Driver {
         polled
     }
 
-    /// Does the work if an event has made it due. Returns false if none has.
+    /// Does the work if an event has made it due. Returns false if none has. The `result` of [`Self::poll`] may call it.
     pub(crate) fn work_if_due(&self) -> bool {
         let is_due = self.alarm.is_due.load(SeqCst);
         if is_due {

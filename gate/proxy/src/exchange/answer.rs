@@ -64,6 +64,9 @@ impl EndingRequest {
 pub(crate) struct Answer {
     content: Content,
     ration: Ration,
+    /// True while the body waits for a part that the ration has allowed. It must be polled until that arrives, since its
+    /// reader does the work of the connection, which may include an upload.
+    awaits_part: bool,
     /// `None` after [`Self::take_tunnel`].
     exchange: Option<Box<Exchange>>,
     /// The place to which the drop moves the request, if that shall outlast the body.
@@ -76,6 +79,7 @@ impl Answer {
         let mut answer = Self {
             content,
             ration: Ration::default(),
+            awaits_part: false,
             exchange: Some(exchange),
             ending: None,
         };
@@ -190,8 +194,12 @@ impl Body for Answer {
             }
             _ => return Poll::Ready(None),
         };
-        ready!(this.ration.poll_room(exchange.client.worker.budget(), cx));
-        let Poll::Ready(frame) = Pin::new(&mut *body).poll_frame(cx) else {
+        if !this.awaits_part {
+            ready!(this.ration.poll_room(exchange.client.worker.budget(), cx));
+        }
+        let polled = Pin::new(&mut *body).poll_frame(cx);
+        this.awaits_part = polled.is_pending();
+        let Poll::Ready(frame) = polled else {
             exchange.watch.enter(exchange.pause);
             return Poll::Pending;
         };
