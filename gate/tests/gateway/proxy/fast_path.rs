@@ -170,6 +170,33 @@ async fn bodies_of_any_size_and_framing_pass_unchanged_on_the_same_connections()
 }
 
 #[tokio::test]
+async fn a_client_keeps_its_connection_if_hyper_writes_the_response_to_its_simple_upload() {
+    let service = Scripted::new().await;
+    let gate = logging_gate(1, &service.endpoints("http"), "")
+        .start()
+        .await;
+    let mut client = Raw::send(gate.http, "").await;
+    // The longest come first, since hyper would keep a connection for good after a short body that it has skipped.
+    for length in (1..60_000).step_by(3_000).rev() {
+        let head = format!("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: {length}\r\n\r\n");
+        client.write(head + &"x".repeat(length)).await;
+        let (mut link, _) = service.http1().await;
+        next_body(&mut link, length).await;
+        link.write(simple("one").replace("OK", "OK\r\nTrailer: x"))
+            .await;
+        assert_eq!(client.reply().await.unwrap().body, "one");
+        client.write(get("/next")).await;
+        assert!(
+            next_head(&mut link).await.starts_with("GET /next "),
+            "{length}"
+        );
+        link.write(simple("two").replace("OK", "OK\r\nConnection: close"))
+            .await;
+        assert_eq!(client.reply().await.unwrap().body, "two");
+    }
+}
+
+#[tokio::test]
 async fn a_short_upload_in_http2_passes_unchanged_however_much_of_it_has_arrived() {
     let service = Scripted::new().await;
     let gate = logging_gate(1, &service.endpoints("http"), "")
