@@ -6,7 +6,6 @@
 //!
 //! A response is also written here if only its head is simple, since sending a body needs no search for its end.
 
-mod names;
 #[cfg(test)]
 mod tests;
 mod writer;
@@ -126,7 +125,7 @@ fn collect_headers(bytes: &Bytes, lines: &[Header<'_>]) -> Option<HeaderMap> {
         // SAFETY: httparse accepts in a value only the bytes that a `HeaderValue` may have. hyper relies on that too.
         let value =
             unsafe { HeaderValue::from_maybe_shared_unchecked(bytes.slice_ref(line.value)) };
-        headers.append(names::parse(line.name)?, value);
+        headers.append(HeaderName::from_bytes(line.name.as_bytes()).ok()?, value);
     }
     Some(headers)
 }
