@@ -10,11 +10,13 @@ use bytes::Bytes;
 use http_body::{Body as _, Frame, SizeHint};
 use hyper::body::Incoming;
 
-use super::Incomplete;
+use super::{Incomplete, allowance::SMALL_BYTES};
 use crate::driver::Driver;
 
-/// The size below which a part is joined with the next one, if that has arrived too. No part waits for another.
-const MIN_PART_BYTES: usize = 4 << 10;
+/// The size below which parts are joined, if they have arrived together. No part waits for another.
+const SHORT_BYTES: usize = 3 << 10;
+/// The most that is joined into one part.
+const MAX_JOINED_BYTES: usize = SMALL_BYTES;
 
 type Next = Option<Result<Frame<Bytes>, Incomplete>>;
 
@@ -22,8 +24,8 @@ type Next = Option<Result<Frame<Bytes>, Incomplete>>;
 pub(super) struct Download {
     body: Incoming,
     driver: Rc<Driver>,
-    /// The end, the trailers or the error, if the search for further parts has found that.
-    ending: Option<Box<Next>>,
+    /// The long part, the trailers or the error at which the search for short parts has stopped.
+    next: Option<Box<Next>>,
     has_ended: bool,
 }
 
@@ -32,7 +34,7 @@ impl Download {
         Self {
             body,
             driver,
-            ending: None,
+            next: None,
             has_ended: false,
         }
     }
@@ -41,8 +43,8 @@ impl Download {
         if self.has_ended {
             return Poll::Ready(None);
         }
-        if let Some(ending) = self.ending.take() {
-            return Poll::Ready(*ending);
+        if let Some(next) = self.next.take() {
+            return Poll::Ready(*next);
         }
         self.driver.clone().poll(cx, |cx| {
             self.poll_hyper(cx)
@@ -55,20 +57,24 @@ impl Download {
 
     /// Returns a part together with those that follow it at once, so that many small chunks leave as one.
     fn join(&mut self, first: Bytes, cx: &mut Context<'_>) -> Bytes {
+        let is_short = |part: &Bytes| part.len() < SHORT_BYTES;
         let mut joined = Vec::new();
-        while first.len().max(joined.len()) < MIN_PART_BYTES && self.driver.work_if_due() {
+        while is_short(&first)
+            && joined.len() + SHORT_BYTES <= MAX_JOINED_BYTES
+            && self.driver.work_if_due()
+        {
             match self.poll_hyper(cx) {
-                Poll::Ready(Some(Ok(frame))) if frame.is_data() => {
+                Poll::Ready(Some(Ok(frame))) if frame.data_ref().is_some_and(is_short) => {
                     let next = frame.into_data().unwrap_or_default();
                     if joined.is_empty() {
-                        joined.reserve_exact(MIN_PART_BYTES);
+                        joined.reserve_exact(MAX_JOINED_BYTES);
                         joined.extend_from_slice(&first);
                     }
                     joined.extend_from_slice(&next);
                     continue;
                 }
                 Poll::Ready(None) => self.has_ended = true,
-                Poll::Ready(ending) => self.ending = Some(Box::new(ending)),
+                Poll::Ready(next) => self.next = Some(Box::new(next)),
                 Poll::Pending => {}
             }
             break;
@@ -114,7 +120,7 @@ mod tests {
         let mut body = Vec::new();
         for _ in 0..random.usize(..30) {
             let size = random
-                .choice([1, 2, 60, 60, 60, 700, 4_095, 4_096, 9_000])
+                .choice([1, 2, 60, 60, 60, 700, SHORT_BYTES - 1, SHORT_BYTES, 9_000])
                 .unwrap();
             body.extend(format!("{size:x}\r\n").bytes());
             body.extend(vec![random.u8(..); size]);
