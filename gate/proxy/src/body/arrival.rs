@@ -33,14 +33,16 @@ impl AsRef<[u8]> for Counted {
     }
 }
 
-/// Waits for the next bytes of a transport, or for their end, without holding a buffer.
+/// Waits for the next bytes of a transport, or for their end, without holding a buffer. It reads up to `max_bytes`
+/// while the budget is ample.
 pub(crate) fn poll_arrival(
     transport: &mut (impl AsyncRead + Unpin),
+    max_bytes: usize,
     budget: &Budget,
     cx: &mut Context<'_>,
 ) -> Poll<io::Result<Bytes>> {
     let room = if budget.is_ample() {
-        LARGE_READ_BYTES
+        max_bytes
     } else {
         SMALL_READ_BYTES
     };
@@ -76,7 +78,8 @@ mod tests {
         ] {
             let budget = Budget::new(max);
             let cx = &mut Context::from_waker(Waker::noop());
-            let Poll::Ready(Ok(mut bytes)) = poll_arrival(&mut tokio::io::repeat(1), &budget, cx)
+            let Poll::Ready(Ok(mut bytes)) =
+                poll_arrival(&mut tokio::io::repeat(1), LARGE_READ_BYTES, &budget, cx)
             else {
                 panic!("the bytes have arrived");
             };

@@ -117,7 +117,7 @@ impl Pools {
         }
     }
 
-    /// Closes the connections that have expired.
+    /// Closes the connections that have expired, and frees the large buffers of unused ones.
     pub(crate) fn sweep(&self) {
         self.now.set(self.started.elapsed());
         let now = self.now.get();
@@ -130,6 +130,9 @@ impl Pools {
                 busy.used_at.set(now);
             }
             pool.idle.retain(|idle| idle.is_current(now));
+            for idle in &mut pool.idle {
+                idle.link.http.free_buffers();
+            }
             let is_closed = |shared: &Shared| matches!(shared.link.get(), Some(Ok(link)) if !link.http.is_open());
             pool.shared.retain(|shared| shared.is_current(now) && !is_closed(shared));
             !pool.idle.is_empty() || !pool.shared.is_empty()
@@ -227,7 +230,9 @@ impl Pools {
     }
 
     fn keep(&self, target: u64, mut own: Own) {
-        own.link.http.free_buffers();
+        if !self.backlog.budget.is_ample() {
+            own.link.http.free_buffers();
+        }
         own.used_at.set(self.now.get());
         let mut pools = self.by_target.borrow_mut();
         let idle = &mut pools.entry(target).or_default().idle;

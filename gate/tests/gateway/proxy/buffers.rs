@@ -12,7 +12,7 @@ use tokio::{
 
 use super::{
     frames::{DATA, END_HEADERS, Frames, SETTINGS, WHOLE, frame, head},
-    scripted::{Scripted, ok},
+    scripted::{Scripted, next_head, ok},
     setup::{logged, logging_gate},
 };
 use crate::gateway::support::{Backend, Gate, Raw, answer, until};
@@ -74,6 +74,29 @@ async fn stalled_downloads_give_way_and_a_client_that_reads_gets_every_byte() {
     drop(stalled);
     assert_eq!(gate.get("/", &[]).await.body.len(), LONG_BYTES);
     empties(&gate).await;
+}
+
+#[tokio::test]
+async fn an_unused_connection_to_a_service_frees_its_buffers_and_stays_open() {
+    let service = Scripted::new().await;
+    let gate = logging_gate(2, &service.endpoints("http"), "")
+        .start()
+        .await;
+    let request = "GET / HTTP/1.1\r\nHost: a\r\n\r\n";
+    let body = "x".repeat(1 << 20);
+    let response = format!(
+        "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}",
+        body.len()
+    );
+    let mut client = Raw::send(gate.http, request).await;
+    let (mut link, _) = service.http1().await;
+    for _ in 0..3 {
+        let (_, reply) = tokio::join!(link.write(&response), client.reply());
+        assert!(reply.unwrap().body == body);
+        empties(&gate).await;
+        client.write(request).await;
+        assert!(next_head(&mut link).await.starts_with("GET / "));
+    }
 }
 
 #[tokio::test]

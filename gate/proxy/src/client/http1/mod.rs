@@ -14,7 +14,7 @@ use bytes::Bytes;
 use super::stream::Transport;
 use crate::{
     address::Peer,
-    body::arrival::poll_arrival,
+    body::{allowance::LARGE_READ_BYTES, arrival::poll_arrival},
     exchange::{state::Client, unparsed},
     watch::{Phase, Watch},
     worker::Worker,
@@ -37,7 +37,7 @@ pub(super) fn serve(
             if unread.is_empty() {
                 let reading = poll_fn(|cx| {
                     is_busy &= !watch.has_paused();
-                    poll_arrival(&mut transport, client.worker.budget(), cx)
+                    poll_arrival(&mut transport, LARGE_READ_BYTES, client.worker.budget(), cx)
                 });
                 unread = match watch.guard(reading).await {
                     Some(Ok(bytes)) => bytes,

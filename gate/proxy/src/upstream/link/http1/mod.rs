@@ -47,6 +47,10 @@ const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 /// The time by which the gate closes an unused connection before the endpoint does.
 const IDLE_MARGIN: Duration = Duration::from_secs(1);
 
+/// The first read after a response that was chunked, or too long for one read. The next is probably alike, and all that
+/// hyper has not read itself is copied for it.
+const SHORT_FIRST_READ_BYTES: usize = 32 << 10;
+
 type Wire = ReadToEnd<Box<dyn Transport>>;
 
 /// A connection. Dropping it cancels its request.
@@ -56,6 +60,7 @@ pub(crate) struct Http1 {
     /// True if the fast path has closed the transport, which hyper does not notice.
     is_closed: bool,
     budget: Budget,
+    first_read_bytes: usize,
     driver: Rc<Driver>,
     _task: Task,
 }
@@ -72,6 +77,7 @@ impl Http1 {
                 wire,
                 is_closed: false,
                 budget: backlog.budget.clone(),
+                first_read_bytes: LARGE_READ_BYTES,
                 driver,
                 _task,
             })
@@ -84,8 +90,7 @@ impl Http1 {
         !self.is_closed && self.sender.is_ready()
     }
 
-    /// Gives an unused connection a new state in hyper, if the buffers of the old one have grown. They would keep the
-    /// budget from the bodies that move.
+    /// Gives an unused connection a new state in hyper, if the buffers of the old one count in the budget.
     pub(crate) fn free_buffers(&mut self) {
         let Some((transport, allowance)) = self.wire.take_from_grown() else {
             return;
@@ -131,7 +136,8 @@ impl Http1 {
             .map_err(|_| Failure::Broken)?;
         drop(request);
         wire.flush().await.map_err(|_| Failure::Broken)?;
-        let read = poll_fn(|cx| poll_arrival(&mut wire, &self.budget, cx)).await;
+        let read =
+            poll_fn(|cx| poll_arrival(&mut wire, self.first_read_bytes, &self.budget, cx)).await;
         let bytes = read
             .ok()
             .filter(|bytes| !bytes.is_empty())
@@ -140,7 +146,12 @@ impl Http1 {
             self.give_back(wire);
             return Ok(response.map(Inbound::from));
         }
-        Box::pin(self.hand_over(wire, bytes, head)).await
+        let response = Box::pin(self.hand_over(wire, bytes, head)).await?;
+        self.first_read_bytes = match response.body().size_hint().exact() {
+            Some(length) if length < LARGE_READ_BYTES as u64 => LARGE_READ_BYTES,
+            _ => SHORT_FIRST_READ_BYTES,
+        };
+        Ok(response)
     }
 
     /// Lets hyper watch the unused transport for its end.
