@@ -25,7 +25,7 @@ pub(super) struct Download {
     body: Incoming,
     driver: Rc<Driver>,
     /// The long part, the trailers or the error at which the search for short parts has stopped.
-    next: Option<Box<Next>>,
+    next: Option<Next>,
     has_ended: bool,
 }
 
@@ -44,7 +44,7 @@ impl Download {
             return Poll::Ready(None);
         }
         if let Some(next) = self.next.take() {
-            return Poll::Ready(*next);
+            return Poll::Ready(next);
         }
         self.driver.clone().poll(cx, |cx| {
             self.poll_hyper(cx)
@@ -74,7 +74,7 @@ impl Download {
                     continue;
                 }
                 Poll::Ready(None) => self.has_ended = true,
-                Poll::Ready(next) => self.next = Some(Box::new(next)),
+                Poll::Ready(next) => self.next = Some(next),
                 Poll::Pending => {}
             }
             break;

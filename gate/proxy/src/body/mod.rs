@@ -51,7 +51,7 @@ enum Source {
     Whole(Bytes),
     /// The body of a request. It is part of a count of unread bodies until its end.
     Http1(Incoming, Option<Rc<Cell<u32>>>),
-    Download(Download),
+    Download(Box<Download>),
     Http2(Inbox),
     Replayed(Box<Replayed>),
 }
@@ -90,8 +90,8 @@ impl Inbound {
     }
 
     /// Returns the body of a response on the connection whose work `driver` has.
-    pub(crate) const fn download(body: Incoming, driver: Rc<Driver>) -> Self {
-        Self(Source::Download(Download::new(body, driver)))
+    pub(crate) fn download(body: Incoming, driver: Rc<Driver>) -> Self {
+        Self(Source::Download(Box::new(Download::new(body, driver))))
     }
 
     /// Returns a body that begins with bytes which were taken from `rest`.
