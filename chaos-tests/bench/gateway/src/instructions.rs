@@ -12,12 +12,12 @@ use crate::{
 /// The most instructions that a request may take in a release build for x86-64. Each bound is about a tenth above its
 /// count. The other cases depend on the sizes of reads, or on the processor's instructions for cryptography.
 pub(crate) const BOUNDS: [(Case, f64); 6] = [
-    (Case::Http1, 99_000.0),
-    (Case::Limited, 99_000.0),
-    (Case::Refused, 99_000.0),
-    (Case::Post, 99_000.0),
-    (Case::Chunked, 99_000.0),
-    (Case::Browser, 99_000.0),
+    (Case::Http1, 32_000.0),
+    (Case::Limited, 44_000.0),
+    (Case::Refused, 27_500.0),
+    (Case::Post, 52_000.0),
+    (Case::Chunked, 64_000.0),
+    (Case::Browser, 92_000.0),
 ];
 
 /// Number of counted requests on each connection.
