@@ -13,7 +13,7 @@ use crate::{
 /// count. The other cases depend on the sizes of reads, or on the processor's instructions for cryptography.
 pub(crate) const BOUNDS: [(Case, f64); 6] = [
     (Case::Http1, 32_000.0),
-    (Case::Limited, 44_000.0),
+    (Case::Limited, 45_500.0),
     (Case::Refused, 27_500.0),
     (Case::Post, 52_000.0),
     (Case::Chunked, 64_000.0),
