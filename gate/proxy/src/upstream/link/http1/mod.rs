@@ -4,19 +4,18 @@ mod lending;
 mod read_to_end;
 
 use std::{
-    cell::RefCell,
     future::poll_fn,
-    rc::{Rc, Weak},
-    task::{Context, Poll, Waker},
+    pin::pin,
+    rc::Rc,
+    task::{Context, Poll},
     time::Duration,
 };
 
 use bytes::Bytes;
-use futures::{
-    FutureExt as _,
-    future::{Fuse, LocalBoxFuture},
-};
+use futures::FutureExt as _;
 use http::{HeaderMap, HeaderName, Request, request::Parts};
+use http_body::Body as _;
+use http_body_util::BodyExt as _;
 use hyper::client::conn::http1::{Builder, SendRequest};
 use hyper_util::rt::TokioIo;
 use tokio::io::AsyncWriteExt as _;
@@ -27,8 +26,11 @@ use crate::{
     body::{
         Inbound,
         allowance::{Allowance, LARGE_READ_BYTES},
+        arrival::poll_arrival,
+        budget::Budget,
         intake::Backlog,
     },
+    driver::Driver,
     hints::Hints,
     simple,
     socket::poll_bytes,
@@ -45,8 +47,9 @@ const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 /// The time by which the gate closes an unused connection before the endpoint does.
 const IDLE_MARGIN: Duration = Duration::from_secs(1);
 
-/// Number of requests that skip the fast path after a response that was not simple, since that is parsed twice.
-const SKIPPED_REQUESTS: u8 = 16;
+/// The first read after a response that was chunked, or too long for one read. The next is probably alike, and all that
+/// hyper has not read itself is copied for it.
+const SHORT_FIRST_READ_BYTES: usize = 32 << 10;
 
 type Wire = ReadToEnd<Box<dyn Transport>>;
 
@@ -56,50 +59,25 @@ pub(crate) struct Http1 {
     wire: Borrower<Wire>,
     /// True if the fast path has closed the transport, which hyper does not notice.
     is_closed: bool,
-    requests_to_skip: u8,
-    driver: Weak<RefCell<Driver>>,
+    budget: Budget,
+    first_read_bytes: usize,
+    driver: Rc<Driver>,
     _task: Task,
-}
-
-/// The work of the connection, and the task that does it.
-struct Driver {
-    connection: Fuse<LocalBoxFuture<'static, ()>>,
-    task: Waker,
-}
-
-impl Driver {
-    fn poll(&mut self) -> Poll<()> {
-        self.connection
-            .poll_unpin(&mut Context::from_waker(&self.task))
-    }
 }
 
 impl Http1 {
     pub(crate) async fn connect(target: &Target, backlog: &Rc<Backlog>) -> Result<Self, NoLink> {
         let connected = logged(target, async {
             let transport = ReadToEnd::new(open(target, false).await?);
-            let (transport, wire) = lending::share(transport, Allowance::new(&backlog.budget));
-            let (sender, connection) = Builder::new()
-                .max_header_size(MAX_HEAD_BYTES as usize)
-                .max_buf_size(LARGE_READ_BYTES)
-                .writev(true)
-                .handshake(TokioIo::new(transport))
-                .await?;
-            let owned = Rc::new(RefCell::new(Driver {
-                connection: connection.with_upgrades().map(drop).boxed_local().fuse(),
-                task: Waker::noop().clone(),
-            }));
-            let driver = Rc::downgrade(&owned);
-            let _task = Task::spawn(poll_fn(move |cx| {
-                let mut driver = owned.borrow_mut();
-                driver.task.clone_from(cx.waker());
-                driver.poll()
-            }));
+            let (sender, wire, work) =
+                start_hyper(transport, Allowance::new(&backlog.budget)).await?;
+            let (driver, _task) = Driver::spawn(work);
             Ok(Self {
                 sender,
                 wire,
                 is_closed: false,
-                requests_to_skip: 0,
+                budget: backlog.budget.clone(),
+                first_read_bytes: LARGE_READ_BYTES,
                 driver,
                 _task,
             })
@@ -107,21 +85,23 @@ impl Http1 {
         connected.await
     }
 
-    /// Reads on in the caller's task, which can then forward the bytes while they are in the processor's cache.
-    pub(crate) fn read_now(&self) {
-        if let Some(driver) = self.driver.upgrade() {
-            let _ = driver.borrow_mut().poll();
-        }
-    }
-
     /// Returns true if it can take a request now.
     pub(crate) fn is_ready(&self) -> bool {
         !self.is_closed && self.sender.is_ready()
     }
 
-    /// Returns true if its buffers count in the budget.
-    pub(crate) fn counts_in_budget(&self) -> bool {
-        self.wire.counts_in_budget()
+    /// Gives an unused connection a new state in hyper, if the buffers of the old one count in the budget.
+    pub(crate) fn free_buffers(&mut self) {
+        let Some((transport, allowance)) = self.wire.take_from_grown() else {
+            return;
+        };
+        match start_hyper(transport, allowance).now_or_never() {
+            Some(Ok((sender, wire, work))) => {
+                (self.sender, self.wire) = (sender, wire);
+                self.driver.replace(work);
+            }
+            _ => self.is_closed = true,
+        }
     }
 
     pub(crate) fn is_closed(&self) -> bool {
@@ -133,28 +113,31 @@ impl Http1 {
         self.sender.ready().await.is_ok()
     }
 
-    /// Returns the bytes of a request without a body, if it takes the fast path.
-    pub(crate) fn encode_simple(&mut self, head: &Parts) -> Option<Vec<u8>> {
-        if self.requests_to_skip > 0 {
-            self.requests_to_skip -= 1;
-            return None;
-        }
-        simple::encode_request(head)
-    }
-
-    /// Sends the bytes of a [simple] request with this head, and reads the response in the caller's task.
-    pub(crate) async fn send_simple(&mut self, request: Vec<u8>, head: &Parts) -> Sent {
+    /// Sends the bytes of a [simple] head and its whole body, and reads the response in the caller's task.
+    pub(crate) async fn send_simple(
+        &mut self,
+        mut request: Vec<u8>,
+        head: &Parts,
+        upload: &mut Upload,
+    ) -> Sent {
         let unsent = || Failure::Unsent(Box::new(head.clone()));
         let mut wire = self.wire.take().ok_or_else(unsent)?;
         if !poll_fn(|cx| Poll::Ready(is_quiet(&mut wire, cx))).await {
             return Err(unsent());
+        }
+        while !upload.is_end_stream()
+            && let Some(frame) = upload.frame().await
+        {
+            let part = frame.map_err(|_| Failure::Broken)?.into_data();
+            request.extend_from_slice(&part.unwrap_or_default());
         }
         wire.write_all(&request)
             .await
             .map_err(|_| Failure::Broken)?;
         drop(request);
         wire.flush().await.map_err(|_| Failure::Broken)?;
-        let read = poll_fn(|cx| poll_bytes(&mut wire, cx)).await;
+        let read =
+            poll_fn(|cx| poll_arrival(&mut wire, self.first_read_bytes, &self.budget, cx)).await;
         let bytes = read
             .ok()
             .filter(|bytes| !bytes.is_empty())
@@ -163,28 +146,32 @@ impl Http1 {
             self.give_back(wire);
             return Ok(response.map(Inbound::from));
         }
-        Box::pin(self.hand_over(wire, bytes, head)).await
+        let response = Box::pin(self.hand_over(wire, bytes, head)).await?;
+        self.first_read_bytes = match response.body().size_hint().exact() {
+            Some(length) if length < LARGE_READ_BYTES as u64 => LARGE_READ_BYTES,
+            _ => SHORT_FIRST_READ_BYTES,
+        };
+        Ok(response)
     }
 
     /// Lets hyper watch the unused transport for its end.
     fn give_back(&mut self, mut wire: Wire) {
-        match self.driver.upgrade() {
-            Some(driver)
-                if is_quiet(&mut wire, &mut Context::from_waker(&driver.borrow().task)) =>
-            {
-                self.wire.give_back(wire)
-            }
-            _ => self.is_closed = true,
+        match is_quiet(&mut wire, &mut Context::from_waker(self.driver.waker())) {
+            true => self.wire.give_back(wire),
+            false => self.is_closed = true,
         }
     }
 
     /// Lets hyper read a response that is not simple. It does so only after a request, so it gets a stand-in.
     async fn hand_over(&mut self, wire: Wire, start: Bytes, head: &Parts) -> Sent {
-        self.requests_to_skip = SKIPPED_REQUESTS;
         self.wire.hand_over(wire, start);
         let mut stand_in = Request::default();
         Hints::pass_on(head, &mut stand_in);
-        self.send(stand_in).await.map_err(|_| Failure::Broken)
+        let driver = self.driver.clone();
+        // The request is made within the driver's poll, where it does not wake the connection's own task.
+        let mut sending = pin!(async { self.send(stand_in).await });
+        let sent = poll_fn(|cx| driver.poll(cx, |cx| sending.poll_unpin(cx)));
+        sent.await.map_err(|_| Failure::Broken)
     }
 
     pub(crate) fn send(
@@ -196,16 +183,36 @@ impl Http1 {
                 hints.offer(early.status(), early.headers())
             });
         }
+        let driver = self.driver.clone();
         self.sender
             .try_send_request(request)
             .map(|sent| match sent {
-                Ok(response) => Ok(response.map(Inbound::from)),
+                Ok(response) => Ok(response.map(|body| Inbound::download(body, driver))),
                 Err(mut error) => Err(match error.take_message() {
                     Some(request) => Failure::Unsent(Box::new(request.into_parts().0)),
                     None => Failure::Broken,
                 }),
             })
     }
+}
+
+/// Gives a transport to hyper, without any exchange with the endpoint. The last result is the work of the connection.
+async fn start_hyper(
+    transport: Wire,
+    allowance: Allowance,
+) -> hyper::Result<(
+    SendRequest<Upload>,
+    Borrower<Wire>,
+    impl Future<Output = ()>,
+)> {
+    let (transport, wire) = lending::share(transport, allowance);
+    let (sender, connection) = Builder::new()
+        .max_header_size(MAX_HEAD_BYTES as usize)
+        .max_buf_size(LARGE_READ_BYTES)
+        .writev(true)
+        .handshake(TokioIo::new(transport))
+        .await?;
+    Ok((sender, wire, connection.with_upgrades().map(drop)))
 }
 
 /// Returns false if the endpoint has closed the connection, or has sent bytes that belong to no request.
