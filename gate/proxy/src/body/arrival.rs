@@ -55,13 +55,18 @@ pub(crate) fn poll_arrival(
             buffer.clone()
         };
         buffer.clear();
-        if length <= SMALL_READ_BYTES {
-            return Poll::Ready(Ok(bytes.into()));
-        }
-        let mut _holding = budget.holding();
-        _holding.add(bytes.capacity());
-        Poll::Ready(Ok(Bytes::from_owner(Counted { bytes, _holding })))
+        Poll::Ready(Ok(counted(bytes, budget)))
     })
+}
+
+/// Returns bytes that have arrived, which count in the budget if they are many.
+pub(crate) fn counted(bytes: Vec<u8>, budget: &Budget) -> Bytes {
+    if bytes.len() <= SMALL_READ_BYTES {
+        return bytes.into();
+    }
+    let mut _holding = budget.holding();
+    _holding.add(bytes.capacity());
+    Bytes::from_owner(Counted { bytes, _holding })
 }
 
 #[cfg(test)]

@@ -1,8 +1,9 @@
 //! Simple messages of HTTP/1.1, which the gate reads and writes without hyper's state machines.
 //!
-//! A message is *simple* if one read has returned exactly that message, and it leaves its connection as it is. Its body,
-//! if it has one, fills the rest of that read and has one `Content-Length`. The syntax is checked by httparse, as it is
-//! in hyper. These functions refuse nothing: hyper gets every other message from its first byte on.
+//! A message is *simple* if one read has returned exactly that message, and it leaves its connection as it is. Its head
+//! has at most 8 kB. Its body, if it has one, fills the rest of that read and has one `Content-Length`. The syntax is checked
+//! by httparse, as it is in hyper. These functions refuse nothing: hyper gets every other message from its first
+//! byte on.
 //!
 //! A response is also written here if only its head is simple, since sending a body needs no search for its end.
 
@@ -23,6 +24,7 @@ use httparse::{Header, ParserConfig, Status};
 use hyper::ext::ReasonPhrase;
 
 pub(crate) use self::writer::{Interruption, Writer};
+use crate::body::allowance::SMALL_READ_BYTES;
 
 /// Maximum number of headers in a simple message, which is also that of hyper.
 const MAX_HEADERS: usize = 100;
@@ -42,6 +44,36 @@ const HEADERS_FOR_HYPER: [&str; 5] = [
     "upgrade",
 ];
 
+/// The head of a message, from which its target and its headers take their bytes.
+struct Head<'m> {
+    message: &'m Bytes,
+    /// A copy of the head if the message is long. The tables of HTTP/2 keep headers for as long as a connection lasts,
+    /// and these must not keep the body.
+    copy: Option<Bytes>,
+}
+
+impl<'m> Head<'m> {
+    /// Returns `None` for a long head, so that only hyper applies the bounds of heads.
+    fn of(message: &'m Bytes, length: usize) -> Option<Self> {
+        (length <= SMALL_READ_BYTES).then(|| Self {
+            message,
+            copy: (message.len() > SMALL_READ_BYTES)
+                .then(|| Bytes::copy_from_slice(&message[..length])),
+        })
+    }
+
+    /// Returns the bytes of a part of the message's head.
+    fn part(&self, part: &[u8]) -> Bytes {
+        match &self.copy {
+            Some(copy) if !part.is_empty() => {
+                let start = part.as_ptr().addr() - self.message.as_ptr().addr();
+                copy.slice(start..start + part.len())
+            }
+            _ => self.message.slice_ref(part),
+        }
+    }
+}
+
 /// Returns the request if `bytes` are exactly one simple request.
 pub(crate) fn parse_request(bytes: &Bytes) -> Option<Request<Bytes>> {
     let mut lines = [MaybeUninit::uninit(); MAX_HEADERS];
@@ -53,10 +85,11 @@ pub(crate) fn parse_request(bytes: &Bytes) -> Option<Request<Bytes>> {
     if declared_length(parsed.headers)?.unwrap_or(0) != bytes.len() - head_bytes {
         return None;
     }
+    let head = Head::of(bytes, head_bytes)?;
     let mut request = Request::new(bytes.slice(head_bytes..));
     *request.method_mut() = parsed.method?.parse().ok().filter(is_simple_method)?;
-    *request.uri_mut() = Uri::from_maybe_shared(bytes.slice_ref(parsed.path?.as_bytes())).ok()?;
-    *request.headers_mut() = collect_headers(bytes, parsed.headers)?;
+    *request.uri_mut() = Uri::from_maybe_shared(head.part(parsed.path?.as_bytes())).ok()?;
+    *request.headers_mut() = collect_headers(&head, parsed.headers)?;
     Some(request)
 }
 
@@ -77,7 +110,7 @@ pub(crate) fn parse_response(bytes: &Bytes) -> Option<Response<Bytes>> {
     }
     let mut response = Response::new(bytes.slice(head_bytes..));
     *response.status_mut() = status;
-    *response.headers_mut() = collect_headers(bytes, parsed.headers)?;
+    *response.headers_mut() = collect_headers(&Head::of(bytes, head_bytes)?, parsed.headers)?;
     if parsed.reason != status.canonical_reason() {
         let reason = ReasonPhrase::try_from(parsed.reason?.as_bytes()).ok()?;
         response.extensions_mut().insert(reason);
@@ -119,12 +152,11 @@ fn is_named(line: &Header<'_>, name: &str) -> bool {
     line.name.len() == name.len() && line.name.eq_ignore_ascii_case(name)
 }
 
-fn collect_headers(bytes: &Bytes, lines: &[Header<'_>]) -> Option<HeaderMap> {
+fn collect_headers(head: &Head<'_>, lines: &[Header<'_>]) -> Option<HeaderMap> {
     let mut headers = HeaderMap::with_capacity(lines.len() + ADDED_HEADERS);
     for line in lines.iter().filter(|line| !is_keep_alive(line)) {
         // SAFETY: httparse accepts in a value only the bytes that a `HeaderValue` may have. hyper relies on that too.
-        let value =
-            unsafe { HeaderValue::from_maybe_shared_unchecked(bytes.slice_ref(line.value)) };
+        let value = unsafe { HeaderValue::from_maybe_shared_unchecked(head.part(line.value)) };
         headers.append(HeaderName::from_bytes(line.name.as_bytes()).ok()?, value);
     }
     Some(headers)

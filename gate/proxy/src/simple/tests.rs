@@ -298,6 +298,39 @@ fn a_simple_response_is_read_and_written_as_by_hyper() {
 }
 
 #[test]
+fn a_long_head_is_left_to_hyper() {
+    for (blanks, is_simple) in [(8_000, true), (8_200, false)] {
+        let end = format!("a:{}b\r\ncontent-length: 0\r\n\r\n", " ".repeat(blanks));
+        let message = |start| Bytes::from(format!("{start}\r\n{end}"));
+        assert_eq!(
+            parse_request(&message("GET / HTTP/1.1")).is_some(),
+            is_simple
+        );
+        assert_eq!(
+            parse_response(&message("HTTP/1.1 200 OK")).is_some(),
+            is_simple
+        );
+    }
+}
+
+#[test]
+fn the_head_of_a_long_message_does_not_keep_its_body() {
+    let end = format!(
+        "a: b\r\nempty:\r\ncontent-length: 20000\r\n\r\n{}",
+        "x".repeat(20_000)
+    );
+    let [request, response] = ["POST /path HTTP/1.1", "HTTP/1.1 200 OK"]
+        .map(|start| Bytes::from(format!("{start}\r\n{end}")));
+    let (head, _) = parse_request(&request).unwrap().into_parts();
+    let (response_head, _) = parse_response(&response).unwrap().into_parts();
+    assert!(request.is_unique() && response.is_unique());
+    assert_eq!(head.uri, "/path");
+    for headers in [head.headers, response_head.headers] {
+        assert_eq!([&headers["a"], &headers["empty"]], ["b", ""]);
+    }
+}
+
+#[test]
 fn a_body_in_parts_is_written_as_by_hyper() {
     let (mut chunked, mut failed) = (0, 0);
     for seed in 0..SEEDS / 20 {

@@ -117,7 +117,7 @@ impl Pools {
         }
     }
 
-    /// Closes the connections that have expired, and frees the large buffers of unused ones.
+    /// Closes the connections that have expired or ended, and frees the large buffers of unused ones.
     pub(crate) fn sweep(&self) {
         self.now.set(self.started.elapsed());
         let now = self.now.get();
@@ -129,7 +129,7 @@ impl Pools {
             {
                 busy.used_at.set(now);
             }
-            pool.idle.retain(|idle| idle.is_current(now));
+            pool.idle.retain(|idle| idle.is_current(now) && !idle.link.http.is_closed());
             for idle in &mut pool.idle {
                 idle.link.http.free_buffers();
             }

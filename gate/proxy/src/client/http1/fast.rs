@@ -14,7 +14,7 @@ use tokio::io::AsyncWriteExt as _;
 
 use super::{Parked, general, linger};
 use crate::{
-    body::Inbound,
+    body::{Inbound, arrival::counted},
     cause::Cause,
     client::stream::Transport,
     exchange::{answer::Answer, request, state::Client},
@@ -74,7 +74,7 @@ pub(super) async fn serve(
             }
             Reply::General(response) => {
                 // hyper has to read the request before it writes a response.
-                unread = [unread, next].concat().into();
+                unread = counted([unread, next].concat(), client.worker.budget());
                 prepared = Some(response);
             }
             Reply::Cancelled => return transport.shutdown().await.map(|()| None),

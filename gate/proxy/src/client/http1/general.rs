@@ -16,6 +16,7 @@ use crate::{
     body::{
         Inbound,
         allowance::{Allowance, LARGE_READ_BYTES},
+        arrival::counted,
     },
     client::{stream::Transport, unasked::Filtered},
     exchange::{
@@ -111,7 +112,10 @@ pub(super) async fn serve(
     let (mut transport, unread, has_withheld) = {
         let parts = connection.into_parts();
         let filtered = parts.io.into_inner();
-        let unread = Bytes::from([parts.read_buf, filtered.unread].concat());
+        let unread = counted(
+            [parts.read_buf, filtered.unread].concat(),
+            client.worker.budget(),
+        );
         (filtered.transport, unread, filtered.has_withheld)
     };
     let Some(ended) = ended else {
