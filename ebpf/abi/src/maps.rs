@@ -268,6 +268,13 @@ pub const fn management_protocol(protocol: u8) -> u32 {
     2 * PORTS as u32 + protocol as u32
 }
 
+/// Returns the side of a policy with this generation.
+#[inline(always)]
+#[must_use]
+pub const fn side(generation: u64) -> u32 {
+    (generation & 1) as u32
+}
+
 /// Returns the index of a slot or service on one side of the policy.
 #[inline(always)]
 #[must_use]

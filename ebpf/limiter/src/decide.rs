@@ -2,7 +2,10 @@
 
 use core::hint::cold_path;
 
-use weir_abi::{HotKey, Reason, Rule, Service, maps};
+use weir_abi::{
+    HotKey, Reason, Rule, Service,
+    maps::{self, side},
+};
 use weir_bucket::cost_ns;
 
 use crate::{
@@ -20,7 +23,7 @@ use crate::{
     management::{Management, management},
     matching::{applies, tokens, units},
     packet::{Address, Packet, Transport},
-    packet_state::{Match, PacketState, Standing, side},
+    packet_state::{Match, PacketState, Standing},
     parse::Parsed,
     recent_clock::decide_by_last_reading,
     service_cache::Services,

@@ -261,12 +261,6 @@ impl PacketState {
     }
 }
 
-/// Returns the side of a policy with this generation.
-#[inline(always)]
-pub(crate) const fn side(generation: u64) -> u32 {
-    (generation & 1) as u32
-}
-
 impl Match {
     /// Returns true if the leased bucket of a hot key refused, and the key has another bucket.
     #[inline(always)]

@@ -3,12 +3,11 @@
 //! A search in the trie misses the cache at many of its nodes. Only sources with a mark need one, and a CPU keeps the
 //! result of its last search, which both paths may need for one packet.
 
-use weir_abi::{Index, Marks};
+use weir_abi::{Index, Marks, maps::side};
 
 use crate::{
     environment::Environment,
     packet::{Address, Family},
-    packet_state::side,
 };
 
 /// The last search of a CPU.

@@ -323,7 +323,7 @@ impl Dataplane {
         let sources = tables.sources.iter();
         let sources = sources.map(|(prefix, bits)| (*prefix, words(*bits)));
         self.maps.sources.insert_all(side, sources)?;
-        self.maps.index.write_sources(side, tables);
+        self.maps.index.write_sources(side, &tables.sources);
         self.write_ports(tables.rules.iter().map(|(.., rule)| *rule))?;
         self.used[side as usize] = Some(buckets.iter().map(|bucket| bucket.slot).collect());
         Ok(())

@@ -14,7 +14,7 @@ use std::{
 use weir_abi::{Index, Marks, Switches, bytes_of, from_bytes};
 use weir_model::prefix::Prefix;
 
-use crate::{compile::Tables, raw::MappedWords};
+use crate::raw::MappedWords;
 
 const WORD_BYTES: usize = size_of::<u64>();
 
@@ -50,13 +50,9 @@ impl IndexMap {
     }
 
     /// Writes the source prefixes of a policy on its side, which no packet uses yet.
-    pub(crate) fn write_sources(&self, side: u32, tables: &Tables) {
+    pub(crate) fn write_sources(&self, side: u32, sources: &[(Prefix, u64)]) {
         let mut unlisted_sets = [0; 2];
-        for (prefix, sets) in tables
-            .sources
-            .iter()
-            .filter(|(prefix, _)| prefix.length() == 0)
-        {
+        for (prefix, sets) in sources.iter().filter(|(prefix, _)| prefix.length() == 0) {
             unlisted_sets[usize::from(prefix.address().is_ipv6())] = *sets;
         }
         let words = self.words_from(
@@ -65,7 +61,7 @@ impl IndexMap {
         for (word, sets) in words.iter().zip(unlisted_sets) {
             word.store(sets, Relaxed);
         }
-        let listed = tables.sources.iter().map(|(prefix, _)| *prefix);
+        let listed = sources.iter().map(|(prefix, _)| *prefix);
         self.replace(
             Marks::listed(side),
             listed.filter(|prefix| prefix.length() > 0),

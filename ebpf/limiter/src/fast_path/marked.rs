@@ -1,12 +1,9 @@
 //! The checks for a source that may be in a list, banned, or a hot key.
 
-use weir_abi::Marks;
+use weir_abi::{Marks, maps::side};
 
 use crate::{
-    bans::may_be_banned,
-    environment::Environment,
-    flow_cache::Shape,
-    packet_state::{PacketState, side},
+    bans::may_be_banned, environment::Environment, flow_cache::Shape, packet_state::PacketState,
 };
 
 /// The result of [`find_marked_plan`] for a packet that takes the general path.
