@@ -126,6 +126,7 @@ pub fn select_service<E: Environment>(
     let services = ServicesOf(environment, state.side);
     state.service_cache.adopt(generation, &services);
     let source = &state.packet.source;
+    let search = |side, source: &Address| environment.source_sets(side, source);
     let mut wants_plan = false;
     let mut has_plan = false;
     if state.packet.transport == Transport::Ports && !state.packet.is_fragment {
@@ -136,7 +137,7 @@ pub fn select_service<E: Environment>(
         if let Some(first) = state.flows.find(position, generation, &flow) {
             sets = first.sets;
             if first.named_sets != 0 {
-                sets = (state.last_search).sets_of(environment, generation, index, source)
+                sets = (state.last_search).sets_of(generation, index, source, search)
                     & first.named_sets;
                 position = first.position_for(position, sets);
             }
@@ -157,7 +158,7 @@ pub fn select_service<E: Environment>(
     }
     state.sets = 0;
     if state.service.needs & Service::SOURCE_SETS != 0 {
-        state.sets = (state.last_search).sets_of(environment, generation, index, source);
+        state.sets = (state.last_search).sets_of(generation, index, source, search);
     }
     if wants_plan {
         cold_path();

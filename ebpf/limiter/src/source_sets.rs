@@ -5,10 +5,7 @@
 
 use weir_abi::{Index, Marks, maps::side};
 
-use crate::{
-    environment::Environment,
-    packet::{Address, Family},
-};
+use crate::packet::{Address, Family};
 
 /// The last search of a CPU.
 #[derive(Clone, Copy, Debug, Default)]
@@ -22,15 +19,15 @@ pub(crate) struct LastSearch {
 }
 
 impl LastSearch {
-    /// Returns the lists that contain a source, one bit each. A separate function in the kernel, since the key of
-    /// the trie takes much of the stack.
+    /// Returns the lists that contain a source, one bit each. `search` searches the trie of a side. A separate
+    /// function in the kernel, since the key of the trie takes much of the stack.
     #[inline(never)]
-    pub(crate) fn sets_of<E: Environment>(
+    pub(crate) fn sets_of(
         &mut self,
-        environment: &E,
         generation: u64,
         index: &Index,
         source: &Address,
+        search: impl FnOnce(u32, &Address) -> u64,
     ) -> u64 {
         let side = side(generation);
         if !source.marks(index).has(Marks::listed(side)) {
@@ -41,7 +38,7 @@ impl LastSearch {
             (a ^ e) | (b ^ f) | (c ^ g) | (d ^ h) | (source.family as u32 ^ self.family);
         if differences != 0 || generation != self.generation {
             self.generation = generation;
-            self.sets = environment.source_sets(side, source);
+            self.sets = search(side, source);
             (self.words, self.family) = (source.words, source.family as u32);
         }
         self.sets

@@ -3,7 +3,8 @@
 use weir_abi::{Marks, maps::side};
 
 use crate::{
-    bans::may_be_banned, environment::Environment, flow_cache::Shape, packet_state::PacketState,
+    bans::may_be_banned, environment::Environment, flow_cache::Shape, packet::Address,
+    packet_state::PacketState,
 };
 
 /// The result of [`find_marked_plan`] for a packet that takes the general path.
@@ -29,6 +30,7 @@ fn position_of_plan<E: Environment>(
 ) -> Option<u32> {
     let index = environment.index()?;
     let source = &state.packet.source;
+    let search = |side, source: &Address| environment.source_sets(side, source);
     let marks = source.marks(index);
     if may_be_banned(environment, marks, source) {
         return None;
@@ -36,8 +38,7 @@ fn position_of_plan<E: Environment>(
     let mut position = first;
     let plan = state.flows.at(first);
     if plan.named_sets != 0 && marks.has(Marks::listed(side(generation))) {
-        let sets =
-            (state.last_search).sets_of(environment, generation, index, source) & plan.named_sets;
+        let sets = (state.last_search).sets_of(generation, index, source, search) & plan.named_sets;
         position = plan.position_for(first, sets);
         let flow = plan.flow;
         (state.flows.find(position, generation, &flow)).filter(|plan| plan.sets == sets)?;
