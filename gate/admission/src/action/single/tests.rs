@@ -174,9 +174,10 @@ async fn the_fast_path_decides_and_counts_as_the_general_one() {
             let expected = reply(take_generally(&general_rules, &fields).await);
             assert_eq!(found, expected, "seed {seed}");
         }
-        assert_eq!(figures(&fast), figures(&general), "seed {seed}");
         let expected = billed(&general, &records[1]).await;
         assert!(!expected.is_empty(), "seed {seed}");
         assert_eq!(billed(&fast, &records[0]).await, expected, "seed {seed}");
+        // No record waits any more, which the metrics would show.
+        assert_eq!(figures(&fast), figures(&general), "seed {seed}");
     }
 }
