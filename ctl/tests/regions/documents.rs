@@ -118,6 +118,8 @@ fn keys_and_overrides_reach_a_gate_also_after_a_cut(world: &World) {
     .expect(0, &["ap      current"]);
     assert_eq!(records(world, "ap"), records(world, "us"));
 
+    // The commands ran in `eu`. The source counts from the last report that it has received itself.
+    world.wait_for_good_status("us");
     world.cut("ap");
     run(world, "eu", "key revoke partners acme").expect(
         1,

@@ -1,6 +1,9 @@
 //! Packets that pass as replies to the host's own connections, with real sockets.
 
-use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::{
+    io,
+    net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket},
+};
 
 use weir_loader::{Dataplane, LoadOptions, ManagementEntry};
 use weir_model::{Nanos, PolicyVersion, ban::banned_prefix, policy::PortRange};
@@ -42,17 +45,24 @@ fn with_limits(
         for [own, peer] in HOSTS {
             for address in [own, peer] {
                 ip(&["address", "add", address, "dev", "lo", "nodad"]);
-                // The kernel adds the route of an IPv6 address later, in a thread of its own.
-                wait_for("a route", || {
-                    let socket = UdpSocket::bind((address.parse::<IpAddr>().unwrap(), 0));
-                    socket
-                        .and_then(|socket| socket.connect(socket.local_addr()?))
-                        .is_ok()
+                wait_for("a local route", || {
+                    send_to_itself(address.parse().unwrap()).is_ok()
                 });
             }
             test(&mut dataplane, own.parse().unwrap(), peer.parse().unwrap());
         }
     });
+}
+
+/// Fails unless a datagram to this address arrives at once.
+///
+/// The kernel adds the local route of an IPv6 address later, in a thread of its own. Until then a socket can bind and
+/// connect, through the route of the prefix, but nothing is delivered.
+fn send_to_itself(address: IpAddr) -> io::Result<usize> {
+    let socket = UdpSocket::bind((address, 0))?;
+    socket.set_nonblocking(true)?;
+    socket.send_to(&[0], socket.local_addr()?)?;
+    socket.recv(&mut [0])
 }
 
 fn segment(from: SocketAddr, to: SocketAddr, flags: u8) -> Vec<u8> {
