@@ -13,10 +13,9 @@ use crate::{
 /// Number of limits that are counted without a call by the kernel.
 const CHEAP_TURNS: u32 = 4;
 
-/// Counts the packet once for each limit that applied.
+/// Counts the packet once for each limit that applied, with the verdict in the state.
 #[inline(always)]
-pub(crate) fn count<E: Environment>(environment: &E, reason: Reason, state: &mut PacketState) {
-    state.passes = reason.passes();
+pub fn count_matches<E: Environment>(environment: &E, state: &mut PacketState) {
     for number in 0..CHEAP_TURNS {
         if !<CountNext as Turn<E>>::take(environment, state, number) {
             return;

@@ -14,7 +14,7 @@ use crate::{
     bans::{judge_by_bans, sample_banned},
     charging::charge_all,
     connections::reply_to,
-    counting::{count, count_frame, sample},
+    counting::{count_frame, sample},
     environment::{Environment, Turn},
     essential::{is_answer, is_essential},
     fragments::{Datagram, DatagramKey},
@@ -184,7 +184,8 @@ fn enforce<E: Environment>(environment: &E, state: &mut PacketState) -> Reason {
     if !reason.passes() && is_answer(environment, state) {
         return Reason::Answer;
     }
-    count(environment, reason, state);
+    state.passes = reason.passes();
+    environment.count_matches(state);
     sample(environment, reason, state);
     reason
 }

@@ -171,6 +171,8 @@ pub trait Environment: Clock {
     fn find_first_limits(&self, state: &mut PacketState) -> bool;
     /// Repeats [`FindNext`](crate::FindNext). `state` must be that of [`Self::with_state`].
     fn find_limits(&self, count: u32, state: &mut PacketState);
+    /// Calls [`count_matches`](crate::count_matches). `state` must be that of [`Self::with_state`].
+    fn count_matches(&self, state: &mut PacketState);
 
     /// Runs a turn for each number below `count`, until one returns false. The verifier checks such
     /// a turn once, for any count.

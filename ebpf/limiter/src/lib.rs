@@ -44,6 +44,7 @@ mod tunnel;
 
 pub use clock::Clock;
 pub use connections::{find_origin, opens_record, record_after};
+pub use counting::count_matches;
 pub use decide::{FindNext, decide, find_first_limits, select_service};
 pub use environment::{Environment, Origin, Socket, Turn};
 pub use essential::SPARED_KINDS;

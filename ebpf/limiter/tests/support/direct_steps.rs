@@ -32,6 +32,10 @@ macro_rules! direct_steps {
             weir_limiter::find_first_limits(self, state)
         }
 
+        fn count_matches(&self, state: &mut weir_limiter::PacketState) {
+            weir_limiter::count_matches(self, state);
+        }
+
         fn find_limits(&self, count: u32, state: &mut weir_limiter::PacketState) {
             self.repeat::<weir_limiter::FindNext>(count, state);
         }

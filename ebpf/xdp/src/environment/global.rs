@@ -66,6 +66,15 @@ pub(crate) extern "C" fn weir_make_plan(generation: u64) -> u32 {
 
 #[unsafe(no_mangle)]
 #[inline(never)]
+pub(crate) extern "C" fn weir_count_matches() -> u32 {
+    with_state(|state| {
+        weir_limiter::count_matches(&WITHOUT_CONTEXT, state);
+        1
+    })
+}
+
+#[unsafe(no_mangle)]
+#[inline(never)]
 pub(crate) extern "C" fn weir_charge_ahead(rule: u32, now: u64) -> u32 {
     with_state(|state| {
         weir_limiter::charge_ahead(&WITHOUT_CONTEXT, rule, now, &mut state.prepaid);

@@ -295,6 +295,12 @@ impl<C: Context> Environment for Surroundings<C> {
     }
 
     #[inline(always)]
+    fn count_matches(&self, state: &mut PacketState) {
+        black_box(ptr::from_mut(state));
+        global::weir_count_matches();
+    }
+
+    #[inline(always)]
     fn check_both_lines(&self, request: KeyRequest, now: u64, options: u32) -> u64 {
         global::weir_check_key(
             request.hash,
