@@ -88,7 +88,7 @@ impl Dataplane {
         let tables = compile(policy, capacity)?;
         let buckets = self.create_buckets(&tables)?;
         let generation = self.generation.wrapping_add(1);
-        let side = (generation & 1) as u32;
+        let side = maps::side(generation);
         self.clear(side)?;
         self.write(side, &tables, &buckets)?;
         self.splits.write(&mut self.maps, side, policy.splits())?;
@@ -127,7 +127,7 @@ impl Dataplane {
 
         sys::wait_for_packets();
         // The policy is active. If the previous one cannot be cleared now, the next preparation does it.
-        if let Err(error) = self.clear(1 - (generation & 1) as u32) {
+        if let Err(error) = self.clear(1 - maps::side(generation)) {
             warn!(%error, "could not clear the previous policy's entries");
         }
         if let Err(error) = self.drop_inactive_hot_keys() {
@@ -141,7 +141,7 @@ impl Dataplane {
     pub(crate) fn adopt_index(&mut self) -> Result<(), DataplaneError> {
         if self.generation != 0 && self.maps.index.is_new() {
             // Its pin was lost. Until the next policy, all sources are searched in the lists.
-            let mark = Marks::listed(self.generation as u32);
+            let mark = Marks::listed(maps::side(self.generation));
             self.maps.index.replace(mark, all_addresses().into_iter());
         }
         self.write_ports([].into_iter())?;
@@ -157,15 +157,7 @@ impl Dataplane {
         let mut ranges = PortRanges::default();
         rules.for_each(|rule| ranges.add(&rule));
         for (_, bucket) in self.slots.active() {
-            let index = maps::sided(bucket.slot, self.generation as u32);
-            ranges.add(
-                &self
-                    .maps
-                    .rules
-                    .get(&index, 0)
-                    .map_err(map_error(maps::RULES))?
-                    .0,
-            );
+            ranges.add(&self.active_rule(bucket)?);
         }
         self.maps
             .index

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, io, os::fd::BorrowedFd};
 
 use aya::maps::{Array, MapData};
-use weir_abi::{KeyLine, Totals};
+use weir_abi::{KeyLine, Rule, Totals, maps as names};
 use weir_model::{LimitId, Nanos, PolicyVersion};
 
 use crate::{
@@ -111,11 +111,17 @@ impl Dataplane {
         Ok(dataplane)
     }
 
+    /// Reads the rule of a limit in the active policy.
+    pub(crate) fn active_rule(&self, bucket: Bucket) -> Result<Rule, DataplaneError> {
+        let index = names::sided(bucket.slot, names::side(self.generation));
+        let rule = self.maps.rules.get(&index, 0);
+        Ok(rule.map_err(map_error(names::RULES))?.0)
+    }
+
     /// Reads the state again after another component has changed the maps.
     pub(crate) fn reload(&mut self) -> Result<(), DataplaneError> {
-        use weir_abi::maps as names;
         self.generation = self.maps.side.get(&0, 0).map_err(map_error(names::SIDE))?;
-        let side = (self.generation & 1) as u32;
+        let side = names::side(self.generation);
         let record = self.maps.policies.get(&side, 0);
         self.version = PolicyVersion(record.map_err(map_error(names::POLICIES))?.0.version);
         self.slots = Slots::read(&self.maps, side)?;

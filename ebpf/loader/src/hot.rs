@@ -186,9 +186,7 @@ impl Dataplane {
         let Some(bucket) = self.slots.find(key.limit) else {
             return Ok(None);
         };
-        let index = maps::sided(bucket.slot, (self.generation & 1) as u32);
-        let rule = self.maps.rules.get(&index, 0);
-        let rule = rule.map_err(map_error(maps::RULES))?.0;
+        let rule = self.active_rule(bucket)?;
         let entry = entry(bucket.slot, key.key);
         let is_key = key_of(&rule, &entry) == Some(key.key);
         Ok(is_key.then_some((bucket.revision, entry)))

@@ -23,7 +23,7 @@ impl Dataplane {
     /// If a map cannot be written. [`Self::membership_end`] then returns the later of both times.
     pub fn set_membership_end(&mut self, end: Nanos) -> Result<(), DataplaneError> {
         self.membership_end = self.membership_end.max(end);
-        let side = (self.generation & 1) as u32;
+        let side = maps::side(self.generation);
         let active = self.slots.active();
         let active = active.map(|(_, bucket)| maps::sided(bucket.slot, side));
         let prepared = self.used[1 - side as usize].iter().flatten();
@@ -44,9 +44,7 @@ impl Dataplane {
     pub(crate) fn read_membership_end(&mut self) -> Result<(), DataplaneError> {
         let mut latest = 0;
         for (_, bucket) in self.slots.active() {
-            let index = maps::sided(bucket.slot, self.generation as u32);
-            let rule = self.maps.rules.get(&index, 0);
-            latest = latest.max(rule.map_err(map_error(maps::RULES))?.0.membership_end_ns);
+            latest = latest.max(self.active_rule(bucket)?.membership_end_ns);
         }
         if latest != 0 {
             self.membership_end = Nanos(latest);
