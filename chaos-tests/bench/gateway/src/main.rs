@@ -14,6 +14,7 @@ mod threads;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fs,
     path::{self, PathBuf},
     process::ExitCode,
 };
@@ -119,6 +120,7 @@ async fn run(arguments: Arguments) -> Result<bool> {
     if arguments.parts.contains(&Part::Instructions) {
         let temporary = tempfile::tempdir()?;
         let profiles = path::absolute(arguments.profiles.as_deref().unwrap_or(temporary.path()))?;
+        fs::create_dir_all(&profiles).with_context(|| profiles.display().to_string())?;
         for (case, bound) in instructions::BOUNDS {
             if arguments.cases().contains(&case) {
                 let counts = profiles.join(label(case));
