@@ -1,6 +1,6 @@
 //! The size of hyper's reads on one connection, which decides the size of its buffers.
 //!
-//! hyper doubles its buffer whenever a read fills it, so each size here is one byte short of a power of two. A body in
+//! hyper doubles its buffer whenever a read fills it, so each read is a little shorter than a power of two. A body in
 //! transit has two such buffers: one part waits for the receiver, and the next one has been read.
 
 use std::{
@@ -22,9 +22,11 @@ pub(crate) const SMALL_READ_BYTES: usize = SMALL_BYTES - 1;
 const MEDIUM_BYTES: usize = 16 << 10;
 /// The buffer of one that has filled that too, while the budget has much room.
 const LARGE_BYTES: usize = 128 << 10;
-/// The most that is read into that one at once, and the bound of hyper's buffers. hyper sends a part of this size before
+/// The most that is read into a buffer of that size, and the bound of hyper's buffers. hyper sends a part of this size before
 /// it asks for the next, so the body does not pause, and its buffer stays in the processor's cache.
 pub(crate) const LARGE_READ_BYTES: usize = LARGE_BYTES - 1;
+/// The parts of a long body are multiples of this, since the kernel copies whole cache lines faster.
+const CACHE_LINE_BYTES: usize = 64;
 /// The other buffers of a long body: hyper's for the two heads that it has written, and for reading the other side.
 const OTHER_BYTES: usize = 3 * SMALL_BYTES;
 /// The bytes of long bodies after which a connection gets larger buffers even if the budget is not ample. Linux takes
@@ -63,10 +65,17 @@ impl Allowance {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if ready!(poll_fill(source, self.buffer_bytes, cx, buffer))? {
+        if ready!(poll_fill(source, self.read_bytes(), cx, buffer))? {
             self.grow();
         }
         Poll::Ready(Ok(()))
+    }
+
+    const fn read_bytes(&self) -> usize {
+        match self.buffer_bytes {
+            SMALL_BYTES => SMALL_READ_BYTES,
+            larger => larger - CACHE_LINE_BYTES,
+        }
     }
 
     fn grow(&mut self) {
@@ -88,7 +97,7 @@ impl Allowance {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        poll_fill(source, SMALL_BYTES, cx, buffer).map_ok(drop)
+        poll_fill(source, SMALL_READ_BYTES, cx, buffer).map_ok(drop)
     }
 }
 
@@ -100,14 +109,14 @@ pub(crate) fn replay(unread: &mut Bytes, buffer: &mut ReadBuf<'_>) {
     *unread = unread.slice(length..);
 }
 
-/// Reads less than `bound` bytes. Returns true if it has read as many as that allows.
+/// Reads at most `bound` bytes. Returns true if it has read that many.
 fn poll_fill(
     source: impl AsyncRead + Unpin,
     bound: usize,
     cx: &mut Context<'_>,
     buffer: &mut ReadBuf<'_>,
 ) -> Poll<io::Result<bool>> {
-    let mut limited = source.take(bound as u64 - 1);
+    let mut limited = source.take(bound as u64);
     ready!(Pin::new(&mut limited).poll_read(cx, buffer))?;
     Poll::Ready(Ok(limited.limit() == 0))
 }
@@ -121,13 +130,13 @@ mod tests {
     #[test]
     fn reads_grow_only_as_far_as_the_budget_allows() {
         for (max, expected) in [
-            (1 << 30, [SMALL_BYTES, MEDIUM_BYTES, LARGE_BYTES]),
-            (256 << 10, [SMALL_BYTES, MEDIUM_BYTES, MEDIUM_BYTES]),
-            (1 << 10, [SMALL_BYTES; 3]),
+            (1 << 30, [8_191, 16_320, 131_008]),
+            (256 << 10, [8_191, 16_320, 16_320]),
+            (1 << 10, [8_191; 3]),
         ] {
             let budget = Budget::new(max);
             let mut allowance = Allowance::new(&budget);
-            for bound in expected {
+            for length in expected {
                 let mut bytes = vec![0; 2 * LARGE_BYTES];
                 let mut buffer = ReadBuf::new(&mut bytes);
                 let cx = &mut Context::from_waker(Waker::noop());
@@ -136,7 +145,7 @@ mod tests {
                         .poll_read(tokio::io::repeat(1), cx, &mut buffer)
                         .is_ready()
                 );
-                assert_eq!(buffer.filled().len(), bound - 1, "of {max}");
+                assert_eq!(buffer.filled().len(), length, "of {max}");
             }
             assert!(budget.held() <= max);
         }
