@@ -13,7 +13,7 @@ use tokio::{
 use super::{
     frames::{DATA, END_HEADERS, Frames, SETTINGS, WHOLE, frame, head},
     scripted::{Scripted, next_head, ok},
-    setup::{logged, logging_gate},
+    setup::{self, logged, logging_gate},
 };
 use crate::gateway::support::{Backend, Gate, Raw, answer, until};
 
@@ -97,6 +97,20 @@ async fn an_unused_connection_to_a_service_frees_its_buffers_and_stays_open() {
         client.write(request).await;
         assert!(next_head(&mut link).await.starts_with("GET / "));
     }
+}
+
+#[tokio::test]
+async fn a_connection_that_its_service_has_closed_frees_its_buffers_before_it_expires() {
+    let service = Scripted::new().await;
+    let requests = setup::service(&service.endpoints("http"), "idle = '10min'");
+    let gate = Gate::new(&requests).start().await;
+    let mut client = Raw::send(gate.http, "GET / HTTP/1.1\r\nHost: a\r\n\r\n").await;
+    let (mut link, _) = service.http1().await;
+    let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {LONG_BYTES}\r\n\r\n");
+    let respond = async move { link.write(head + &"x".repeat(LONG_BYTES)).await };
+    let (_, reply) = tokio::join!(respond, client.reply());
+    assert_eq!(reply.unwrap().body.len(), LONG_BYTES);
+    empties(&gate).await;
 }
 
 #[tokio::test]
