@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use http::{HeaderName, HeaderValue};
 use serde::{Serialize, Serializer, ser::SerializeStruct as _};
 use serde_json::json;
-use weir_counting::{Outcome, PerLimit};
+use weir_counting::Outcome;
 use weir_model::requests::Allowance;
 use weir_proto::gate::v1::CallLimit;
 
@@ -30,7 +30,8 @@ pub struct CallDecision {
     /// The name and the remainder of the limit that matters most.
     pub(super) limit: Option<(Arc<str>, u64)>,
     pub(super) ticket: Option<Ticket>,
-    pub(super) findings: PerLimit<Finding>,
+    /// They are on the heap, since a decision is moved many times on its way to the client.
+    pub(super) findings: Box<[Finding]>,
     /// True if the counters include the call.
     pub(super) is_counted: bool,
     pub(super) extras: Option<Box<Extras>>,
@@ -57,7 +58,7 @@ pub(super) struct Finding {
 
 impl CallDecision {
     /// Combines the outcomes of a call.
-    pub(super) fn new(findings: PerLimit<Finding>, is_counted: bool) -> Self {
+    pub(super) fn new(findings: Box<[Finding]>, is_counted: bool) -> Self {
         let remaining = |finding: &Finding| finding.standing(is_counted).remaining();
         // As at the gateway, refusals that the client has caused come before failures.
         let refusing = (findings.iter())

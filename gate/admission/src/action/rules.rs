@@ -150,18 +150,15 @@ impl ActionRules {
             }
         };
         step.conclude();
-        let mut findings = PerLimit::new();
-        for (item, &outcome) in step.enforced() {
-            findings.push(Finding {
-                rule: item.rule.clone(),
-                allowance: item.allowance,
-                part: item.part,
-                amount: call.amount(&item.rule.limit),
-                outcome,
-            });
-        }
+        let findings = step.enforced().map(|(item, &outcome)| Finding {
+            rule: item.rule.clone(),
+            allowance: item.allowance,
+            part: item.part,
+            amount: call.amount(&item.rule.limit),
+            outcome,
+        });
         let is_admitted = step.counted.is_admitted();
-        let mut decision = CallDecision::new(findings, is_admitted);
+        let mut decision = CallDecision::new(findings.collect(), is_admitted);
         if let Some(blank) = blank.filter(|_| is_admitted) {
             let usage = admission
                 .usage()

@@ -4,7 +4,7 @@
 
 use std::{slice, sync::Arc, time::Duration};
 
-use weir_counting::{PerLimit, Verdict};
+use weir_counting::Verdict;
 use weir_model::requests::Allowance;
 
 use super::{
@@ -49,10 +49,7 @@ impl ActionRules {
             amount: call.amount(&rule.limit),
             outcome,
         };
-        Ok(CallDecision::new(
-            PerLimit::from_buf([finding]),
-            is_admitted,
-        ))
+        Ok(CallDecision::new(Box::new([finding]), is_admitted))
     }
 
     /// Returns the limit of a call and its numbers, if the fast path can decide that call.
