@@ -94,7 +94,7 @@ pub(crate) fn standard_headers<'a>(
     [(RATE_LIMIT, states), (RATE_LIMIT_POLICY, policies)]
         .into_iter()
         .filter(|(_, value)| !value.is_empty())
-        .filter_map(|(name, value)| Some((name, value.parse().ok()?)))
+        .filter_map(|(name, value)| Some((name, value.try_into().ok()?)))
 }
 
 /// Returns a time in seconds, rounded up.

@@ -147,7 +147,7 @@ fn is_keep_alive(line: &Header<'_>) -> bool {
 }
 
 /// Compares the lengths in the caller, which settles it for most names.
-#[inline]
+#[inline(always)]
 fn is_named(line: &Header<'_>, name: &str) -> bool {
     line.name.len() == name.len() && line.name.eq_ignore_ascii_case(name)
 }
