@@ -4,7 +4,7 @@
 //! gate loses no token. And both disks have a *mark* at or above that count, so a power cut admits nothing twice. A
 //! mark runs ahead of the count by up to one step, and is renewed halfway, so few answers wait for a disk.
 
-use alloc::vec::Vec;
+use alloc::{boxed::Box, vec::Vec};
 use core::time::Duration;
 
 use super::{
@@ -73,12 +73,22 @@ struct Storage {
 ///
 /// Invariant: `latest` has the numbers of the previous mark and covers it, so the disk has at least that once it is
 /// stored.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 struct Marks {
-    /// The [level](Counter::level) of the previous mark.
-    previous: (u64, Storage),
+    /// The [level](Counter::level) of the previous mark. It is boxed, since most keys of a quota never get a second one.
+    previous: Option<Box<(u64, Storage)>>,
     latest: (Counter, Storage),
     used_at_ns: u64,
+}
+
+impl Marks {
+    /// Returns the storage of the earliest mark that covers a count.
+    fn storage_for(&self, count: Counter) -> Storage {
+        match self.previous.as_deref() {
+            Some(&(level, storage)) if level >= count.level() => storage,
+            _ => self.latest.1,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -121,15 +131,10 @@ impl Strict {
         let used_at_ns = nanos(cx.now.monotonic);
         let known =
             (self.marks.value_mut(key)).filter(|marks| marks.latest.0.has_numbers_of(count));
-        let (
-            Marks {
-                previous, latest, ..
-            },
-            new,
-        ) = match known {
+        let (storage, new) = match known {
             Some(marks) if marks.latest.0.covers(ahead(2)) => {
                 marks.used_at_ns = used_at_ns;
-                (*marks, None)
+                (marks.storage_for(count), None)
             }
             known => {
                 let mark = ahead(1);
@@ -139,14 +144,14 @@ impl Strict {
                 };
                 let replaced = known.map(|marks| marks.latest);
                 let replaced = replaced.filter(|(old, _)| mark.covers(*old));
-                let (previous, previous_storage) = replaced.unwrap_or((mark, storage));
                 let marks = Marks {
-                    previous: (previous.level(), previous_storage),
+                    previous: replaced.map(|(old, storage)| Box::new((old.level(), storage))),
                     latest: (mark, storage),
                     used_at_ns,
                 };
+                let awaited = marks.storage_for(count);
                 self.marks.insert(key, marks);
-                (marks, Some(mark))
+                (awaited, Some(mark))
             }
         };
         let count_record = Record::new(key, count, RecordKind::Strict, cx.now);
@@ -161,11 +166,6 @@ impl Strict {
             stream.send(records, received, cx);
         }
         self.keep_bound(streams, cx);
-        let storage = if previous.0 >= count.level() {
-            previous.1
-        } else {
-            latest.1
-        };
         Barrier {
             received,
             stored: storage.sequence,

@@ -65,7 +65,7 @@ impl Store {
             file: None,
             length: OUTDATED,
             compacted_length: 0,
-            marks: Partition::all().map(Marks::new).collect(),
+            marks: Partition::all().map(|_| Marks::default()).collect(),
             unreadable: None,
         }
     }

@@ -20,6 +20,7 @@ const FAILED: u8 = 1;
 const WRONG_USAGE: u8 = 2;
 
 fn main() -> ExitCode {
+    ALLOCATOR.configure();
     let mut arguments = env::args_os();
     let program = arguments.next().unwrap_or_default();
     let arguments: Vec<String> = arguments.map(|argument| without_value(&argument)).collect();

@@ -75,6 +75,7 @@ enum Command {
 }
 
 fn main() -> ExitCode {
+    ALLOCATOR.configure();
     let cli = Cli::parse();
     let outcome = match &cli.command {
         Some(Command::Manual { directory }) => manual(directory),
