@@ -22,9 +22,9 @@ pub(crate) const SMALL_READ_BYTES: usize = SMALL_BYTES - 1;
 const MEDIUM_BYTES: usize = 16 << 10;
 /// The buffer of one that has filled that too, while the budget has much room.
 const LARGE_BYTES: usize = 128 << 10;
-/// The most that is read into a buffer of that size, and the bound of hyper's buffers. hyper sends a part of this size before
+/// The most that is read into that one at once, and the bound of hyper's buffers. hyper sends a part of this size before
 /// it asks for the next, so the body does not pause, and its buffer stays in the processor's cache.
-pub(crate) const LARGE_READ_BYTES: usize = LARGE_BYTES - 1;
+pub(crate) const LARGE_READ_BYTES: usize = LARGE_BYTES - CACHE_LINE_BYTES;
 /// The parts of a long body are multiples of this, since the kernel copies whole cache lines faster.
 const CACHE_LINE_BYTES: usize = 64;
 /// The other buffers of a long body: hyper's for the two heads that it has written, and for reading the other side.
@@ -130,7 +130,7 @@ mod tests {
     #[test]
     fn reads_grow_only_as_far_as_the_budget_allows() {
         for (max, expected) in [
-            (1 << 30, [8_191, 16_320, 131_008]),
+            (1 << 30, [8_191, 16_320, LARGE_READ_BYTES]),
             (256 << 10, [8_191, 16_320, 16_320]),
             (1 << 10, [8_191; 3]),
         ] {
