@@ -8,7 +8,7 @@ use std::{
 use weir_loader::{Dataplane, LoadOptions, ManagementEntry};
 use weir_model::{Nanos, PolicyVersion, ban::banned_prefix, policy::PortRange};
 
-use crate::kernel_support::{TestHost, frames, ip, wait_for};
+use crate::kernel_support::{TestHost, close_udp, frames, ip, wait_for};
 
 const SYN: u8 = 0x02;
 const ACK: u8 = 0x10;
@@ -143,7 +143,7 @@ fn a_client_gains_nothing_by_connecting_from_a_port_of_management() {
             let connected = UdpSocket::from(open(SockType::Datagram, service));
             connected.connect(client).unwrap();
             assert!(!dataplane.run_frame(&datagram(client, service)).unwrap());
-            drop(listening);
+            close_udp(listening);
             assert!(dataplane.run_frame(&datagram(client, service)).unwrap());
         }
     });

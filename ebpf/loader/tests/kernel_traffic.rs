@@ -438,7 +438,7 @@ fn replies_to_the_hosts_own_requests_pass() {
         socket.connect((resolver, 53)).unwrap();
         assert!(passes(53));
         assert!(!passes(5353), "another port than the peer's");
-        drop(socket);
+        kernel_support::close_udp(socket);
         assert!(!passes(53), "no socket waits");
     });
 }

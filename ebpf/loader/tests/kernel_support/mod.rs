@@ -18,6 +18,7 @@ mod table;
 pub mod upgrade;
 
 use std::{
+    fs,
     io::{self, IoSliceMut},
     os::fd::{AsRawFd as _, FromRawFd as _, OwnedFd},
     path::PathBuf,
@@ -314,6 +315,21 @@ pub fn wait_for(what: &str, mut condition: impl FnMut() -> bool) {
         assert!(begin.elapsed() < DEADLINE, "timed out waiting for {what}");
         thread::yield_now();
     }
+}
+
+/// Closes a UDP socket, and waits until the kernel has removed it. A command that another test starts has a copy of each
+/// descriptor until it executes its program.
+pub fn close_udp(socket: impl std::os::fd::AsFd) {
+    const INODE_COLUMN: usize = 9;
+    let inode = nix::sys::stat::fstat(&socket).unwrap().st_ino.to_string();
+    drop(socket);
+    wait_for("the end of a socket", || {
+        ["udp", "udp6"].iter().all(|table| {
+            let sockets = fs::read_to_string(format!("/proc/thread-self/net/{table}")).unwrap();
+            let is_it = |line: &str| line.split_whitespace().nth(INODE_COLUMN) == Some(&inode);
+            !sockets.lines().any(is_it)
+        })
+    });
 }
 
 pub fn amount(rate: u64, burst: u64) -> Amount {
