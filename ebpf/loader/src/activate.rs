@@ -4,7 +4,10 @@
 //! one word changes, which every packet reads once. When no packet can be using the old side any more, its
 //! entries are removed. If a step fails before the switch, the old policy stays active.
 
-use std::sync::atomic::{Ordering, fence};
+use std::{
+    collections::BTreeSet,
+    sync::atomic::{Ordering, fence},
+};
 
 use tracing::warn;
 use weir_abi::{
@@ -144,7 +147,10 @@ impl Dataplane {
             let mark = Marks::listed(maps::side(self.generation));
             self.maps.index.replace(mark, all_addresses().into_iter());
         }
-        self.write_ports([].into_iter())?;
+        // The running program has its own allow-list, and stays if this start fails.
+        let mut management = self.maps.index.lone_ports();
+        management.extend(&self.management_ports);
+        self.write_ports([].into_iter(), &management)?;
         // Generation 0 means that there is no policy, also to other versions.
         if self.generation == 0 {
             return Ok(());
@@ -152,8 +158,12 @@ impl Dataplane {
         self.set_generation(self.generation + 2)
     }
 
-    /// Writes the representatives of ports for the active policy together with these rules.
-    fn write_ports(&self, rules: impl Iterator<Item = Rule>) -> Result<(), DataplaneError> {
+    /// Writes the representatives of ports for the active policy together with these rules and ports of `management`.
+    fn write_ports(
+        &self,
+        rules: impl Iterator<Item = Rule>,
+        management: &BTreeSet<u16>,
+    ) -> Result<(), DataplaneError> {
         let mut ranges = PortRanges::default();
         rules.for_each(|rule| ranges.add(&rule));
         for (_, bucket) in self.slots.active() {
@@ -161,7 +171,7 @@ impl Dataplane {
         }
         self.maps
             .index
-            .write_ports(&ranges.representatives(&self.management_ports));
+            .write_ports(&ranges.representatives(management));
         Ok(())
     }
 
@@ -316,7 +326,8 @@ impl Dataplane {
         let sources = sources.map(|(prefix, bits)| (*prefix, words(*bits)));
         self.maps.sources.insert_all(side, sources)?;
         self.maps.index.write_sources(side, &tables.sources);
-        self.write_ports(tables.rules.iter().map(|(.., rule)| *rule))?;
+        let rules = tables.rules.iter().map(|(.., rule)| *rule);
+        self.write_ports(rules, &self.management_ports)?;
         self.used[side as usize] = Some(buckets.iter().map(|bucket| bucket.slot).collect());
         Ok(())
     }

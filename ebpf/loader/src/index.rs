@@ -1,7 +1,7 @@
 //! Writes the kernel's [`Index`]. Packets read it meanwhile, so no step removes a mark that is still needed.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     mem::offset_of,
     net::IpAddr,
     ops::Range,
@@ -11,7 +11,7 @@ use std::{
     },
 };
 
-use weir_abi::{Index, Marks, Switches, bytes_of, from_bytes};
+use weir_abi::{Index, Marks, Switches, bytes_of, from_bytes, maps::PORTS};
 use weir_model::prefix::Prefix;
 
 use crate::raw::MappedWords;
@@ -47,6 +47,19 @@ impl IndexMap {
         {
             word.store(u64::from_ne_bytes(*bytes), Relaxed);
         }
+    }
+
+    /// Returns the ports that represent only themselves, as all ports of an allow-list do.
+    pub(crate) fn lone_ports(&self) -> BTreeSet<u16> {
+        let words = self.words_from(offset_of!(Index, ports)).iter();
+        let bytes = words.flat_map(|word| word.load(Relaxed).to_ne_bytes());
+        let bytes = Vec::from_iter(bytes.take(size_of::<[u16; PORTS]>()));
+        let mut represented = vec![0_u32; PORTS];
+        for representative in bytes.as_chunks().0 {
+            represented[usize::from(u16::from_ne_bytes(*representative))] += 1;
+        }
+        let is_lone = |port: &u16| represented[usize::from(*port)] == 1;
+        (0..=u16::MAX).filter(is_lone).collect()
     }
 
     /// Writes the source prefixes of a policy on its side, which no packet uses yet.

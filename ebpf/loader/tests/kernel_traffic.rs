@@ -123,7 +123,8 @@ fn a_new_port_of_the_allow_list_passes_although_its_flow_has_a_plan() {
         };
         let mut options = host.options(&[]);
         let mut dataplane = host.load(&options).unwrap();
-        let nothing = policy([limit("without-a-grant")]);
+        // Without a grant, all packets would take the general path.
+        let nothing = policy([stingy(0)]);
         dataplane.activate(&nothing, PolicyVersion(1)).unwrap();
         // The first port represents the second one in that policy.
         for port in [u16::MAX, 51_820] {
@@ -140,6 +141,39 @@ fn a_new_port_of_the_allow_list_passes_although_its_flow_has_a_plan() {
             assert_eq!(passes(&dataplane, 443), [false; 3]);
             assert_eq!(passes(&dataplane, port), [true; 3]);
         }
+    });
+}
+
+/// Guarantee 11.
+#[test]
+fn the_running_program_keeps_its_allow_list_if_a_start_with_another_one_fails() {
+    TestHost::run(|host| {
+        host.wire("near", "far");
+        let mut options = host.options(&["near"]);
+        options.management = vec![ManagementEntry {
+            ports: vec![PortRange {
+                first: 22,
+                last: 22,
+            }],
+            ..ManagementEntry::default()
+        }];
+        host.load(&options)
+            .unwrap()
+            .activate(&policy([stingy(0)]), PolicyVersion(1))
+            .unwrap();
+        // Without their description, the pinned programs are those of another version.
+        let build = Build::current(options.sizes.limit_slots, options.sizes.key_slots);
+        let layout = host.bpffs().join("weir/test").join(build.layout());
+        std::fs::remove_file(layout.join("loaded")).unwrap();
+        host.load(&host.options(&["lo"])).unwrap_err();
+
+        let (far, near) = (Wire::open("far"), Wire::open("near"));
+        let [source, destination] = ["203.0.113.1", "198.18.0.2"].map(|text| text.parse().unwrap());
+        let passed = [443, 22].map(|port| {
+            (0..100).for_each(|_| far.send(&frames::tcp(source, destination, (40_000, port))));
+            near.drain()
+        });
+        assert_eq!(passed, [0, 100]);
     });
 }
 
