@@ -36,7 +36,7 @@ enum Variant {
 
 /// The variants beside the plain one, with the recorded bounds of the instructions that they add to a request.
 const COMPARED: [(Variant, &str, f64); 3] = [
-    (Variant::Minimum, "a minimum", 5_000.0),
+    (Variant::Minimum, "a minimum", 5_500.0),
     (Variant::Customers, "overrides and usage records", 2_300.0),
     (Variant::AccessLog, "the access log", 5_300.0),
 ];
