@@ -49,7 +49,7 @@ enum Part {
     Envoy,
     /// Daily quotas behind real Envoys, while a server is killed or hangs and while all restart; a minute
     Quotas,
-    /// Memory for a million keys
+    /// Memory for a million keys, and the time in which they get new copies after a kill
     Memory,
 }
 

@@ -1,6 +1,9 @@
 //! Accuracy, failures and memory.
 
-use std::{path::Path, time::Duration};
+use std::{
+    path::Path,
+    time::{Duration, Instant},
+};
 
 use anyhow::{Context as _, Result};
 use futures::future::try_join_all;
@@ -47,14 +50,17 @@ pub(crate) async fn behind_envoys(programs: &Programs) -> Result<Vec<Check>> {
 pub(crate) async fn memory(programs: &Programs) -> Result<Vec<Check>> {
     const KEYS: usize = 1_000_000;
     eprintln!("a million keys on one server, and on three");
-    let peak = async |name: &str, servers: &Servers| {
+    let wait_for_keys = async |servers: &Servers| {
         let copies = if servers.processes.len() > 1 { KEYS } else { 0 };
         let sum =
             async |name| anyhow::Ok(servers.figures(name).await?.iter().sum::<u64>() as usize);
         wait_until("all keys and their copies", async || {
             Ok(sum("weir_keys").await? == KEYS && sum("weir_keys_copied").await? == copies)
         })
-        .await?;
+        .await
+    };
+    let peak = async |name: &str, servers: &Servers| {
+        wait_for_keys(servers).await?;
         let peaks = servers.processes.iter().map(Process::peak_memory);
         let bytes = peaks.collect::<Result<Vec<_>>>()?.into_iter().max();
         anyhow::Ok(Check::figure(
@@ -79,6 +85,13 @@ pub(crate) async fn memory(programs: &Programs) -> Result<Vec<Check>> {
     servers.restart_with_state().await?;
     // The partitions have new owners, so each server holds nearly all keys for some seconds.
     checks.push(peak("… after a restart of all three", &servers).await?);
+    let killed = Instant::now();
+    servers.kill_last().await?;
+    wait_for_keys(&servers).await?;
+    checks.push(Check::figure(
+        "seconds from a kill until each of these keys has a copy again",
+        killed.elapsed().as_secs_f64(),
+    ));
     Ok(checks)
 }
 

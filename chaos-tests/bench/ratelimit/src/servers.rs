@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path, process::Command, time::Duration};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use futures::future::try_join_all;
 use nix::sys::signal::Signal;
 use prost::Message;
@@ -185,6 +185,15 @@ impl Servers {
         self.processes[index] =
             Process::start(&mut self.commands[index], self.grpc_ports[index]).await?;
         self.wait_for_partitions().await
+    }
+
+    /// Kills the last of Weir's servers for good.
+    pub(crate) async fn kill_last(&mut self) -> Result<()> {
+        self.commands.pop();
+        self.grpc_ports.pop();
+        self.debug_ports.pop();
+        let mut last = self.processes.pop().context("no server")?;
+        last.end(Signal::SIGKILL).await
     }
 
     /// Chooses the program with which the servers start from now on.
