@@ -81,7 +81,7 @@ impl Declared {
             requests.zip(testbed.quotas.as_ref())
         {
             // On a busy machine, a request may time out after it was counted.
-            let steps = self.script.missed_hand_overs().max(usize::from(!judged));
+            let steps = self.script.wasteful_faults().max(usize::from(!judged));
             let judge = || quotas.judge(&testbed.fleet, &customers, steps);
             findings.extend(progress::step("quotas", judge)?);
             timed.push(recovery::of_requests(&recording, last_failure, &timing));

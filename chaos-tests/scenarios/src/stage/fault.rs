@@ -171,11 +171,13 @@ impl Fault {
         )
     }
 
-    /// Returns true if the fault ends a gate that cannot hand its counters over: it is killed, or all others stop too.
-    pub(crate) const fn prevents_hand_over(&self) -> bool {
+    /// Returns true if the fault may waste a part of a strict quota. A gate is killed, stops together with all others, or is
+    /// cut off with requests in flight.
+    pub(crate) const fn may_waste_quota(&self) -> bool {
         matches!(
             self,
             Self::PoweredOff(_)
+                | Self::GateCut(_)
                 | Self::AllRestarted
                 | Self::Replaced {
                     is_orderly: false,

@@ -56,10 +56,10 @@ impl Script {
         self
     }
 
-    /// Returns the number of faults that end a gate without a hand-over.
-    pub(crate) fn missed_hand_overs(&self) -> usize {
-        let prevents = |(_, action): &&(Duration, Action)| matches!(action, Action::Begin { fault, .. } if fault.prevents_hand_over());
-        self.actions.iter().filter(prevents).count()
+    /// Returns the number of faults that may waste a part of a strict quota.
+    pub(crate) fn wasteful_faults(&self) -> usize {
+        let wastes = |(_, action): &&(Duration, Action)| matches!(action, Action::Begin { fault, .. } if fault.may_waste_quota());
+        self.actions.iter().filter(wastes).count()
     }
 
     /// Returns whether the script changes the fleet permanently.
