@@ -51,6 +51,8 @@ const DOCUMENTS: [&str; 7] = [
     "docs",
     "deploy",
 ];
+/// The options of `dpkg-deb` for a release. Only the dictionary of the highest level spans the programs, which share much code.
+const RELEASE_COMPRESSION: &str = "-Zxz -z9";
 /// Scripts in `deploy/debian`.
 const SCRIPTS: [&str; 4] = ["preinst", "postinst", "prerm", "postrm"];
 
@@ -68,7 +70,7 @@ pub(crate) fn run(options: &Options) -> Result<PathBuf> {
     let (profile, directory, compression) = if options.development {
         ("dev", "debug", "-Znone")
     } else {
-        ("release", "release", "-Zxz")
+        ("release", "release", RELEASE_COMPRESSION)
     };
     shell::run(&mut build(profile))?;
 
@@ -83,7 +85,7 @@ pub(crate) fn run(options: &Options) -> Result<PathBuf> {
 pub(crate) fn for_arm64(built: &Path) -> Result<PathBuf> {
     let tree = Tree::empty(shell::beside("debian-arm64")?)?;
     tree.add_all(built, "aarch64-linux-gnu-strip", &shell::beside("release")?)?;
-    tree.pack("-Zxz", "arm64", ARM64_LIBRARIES)
+    tree.pack(RELEASE_COMPRESSION, "arm64", ARM64_LIBRARIES)
 }
 
 /// Returns the command that builds the packaged programs with a profile of Cargo.
@@ -227,7 +229,8 @@ impl Tree {
             .directory
             .join(format!("weir_{VERSION}_{architecture}.deb"));
         let mut pack = Command::new("dpkg-deb");
-        pack.args(["--root-owner-group", compression, "--build"]);
+        pack.args(compression.split(' '))
+            .args(["--root-owner-group", "--build"]);
         shell::output(pack.arg(&self.root).arg(&path))?;
         output::success(&format!("packaged: {}", path.display()));
         Ok(path)
