@@ -107,6 +107,17 @@ fn another_allow_list_replaces_the_whole_earlier_one() {
     });
 }
 
+/// Returns an allow-list with one port, for all sources.
+fn allow_list(port: u16) -> Vec<ManagementEntry> {
+    vec![ManagementEntry {
+        ports: vec![PortRange {
+            first: port,
+            last: port,
+        }],
+        ..ManagementEntry::default()
+    }]
+}
+
 /// Guarantee 11.
 #[test]
 fn a_new_port_of_the_allow_list_passes_although_its_flow_has_a_plan() {
@@ -130,13 +141,7 @@ fn a_new_port_of_the_allow_list_passes_although_its_flow_has_a_plan() {
         for port in [u16::MAX, 51_820] {
             assert_eq!(passes(&dataplane, port), [false; 3]);
             drop(dataplane);
-            options.management = vec![ManagementEntry {
-                ports: vec![PortRange {
-                    first: port,
-                    last: port,
-                }],
-                ..ManagementEntry::default()
-            }];
+            options.management = allow_list(port);
             dataplane = host.load(&options).unwrap();
             assert_eq!(passes(&dataplane, 443), [false; 3]);
             assert_eq!(passes(&dataplane, port), [true; 3]);
@@ -150,13 +155,7 @@ fn the_running_program_keeps_its_allow_list_if_a_start_with_another_one_fails() 
     TestHost::run(|host| {
         host.wire("near", "far");
         let mut options = host.options(&["near"]);
-        options.management = vec![ManagementEntry {
-            ports: vec![PortRange {
-                first: 22,
-                last: 22,
-            }],
-            ..ManagementEntry::default()
-        }];
+        options.management = allow_list(22);
         host.load(&options)
             .unwrap()
             .activate(&policy([stingy(0)]), PolicyVersion(1))
