@@ -7,10 +7,10 @@ use weir_loader::{
     AttachMode, Condition, GrantRequest, InstallOutcome, LoadError, LoadOptions, ManagementEntry,
     Preload, preload,
 };
-use weir_model::{LimitId, Nanos, PolicyVersion, policy::PortRange};
+use weir_model::{LimitId, Nanos, PolicyVersion};
 
 use crate::kernel_support::{
-    TestHost, Wire, amount, ip, limit, policy, stingy, udp, upgrade, wait_for,
+    TestHost, Wire, allow_list, amount, ip, limit, policy, stingy, udp, upgrade, wait_for,
 };
 
 /// Returns the files below a directory, without those that the kernel adds to each BPF file system.
@@ -175,19 +175,6 @@ fn a_refusing_interface_never_changes_another() {
     });
 }
 
-fn ssh() -> Vec<ManagementEntry> {
-    let ports = vec![PortRange {
-        first: 22,
-        last: 22,
-    }];
-    let from = Vec::new();
-    vec![ManagementEntry {
-        ports,
-        from,
-        ..ManagementEntry::default()
-    }]
-}
-
 /// Guarantee 5.
 #[test]
 fn a_restart_reuses_identical_programs() {
@@ -223,16 +210,16 @@ fn a_restart_reuses_identical_programs() {
         drop(dataplane);
 
         // Another allow-list needs no other program.
-        let (third, dataplane) = load(&ssh());
+        let (third, dataplane) = load(&allow_list(22));
         assert_eq!(third, second);
         drop(dataplane);
-        assert_eq!(load(&ssh()).0, third);
+        assert_eq!(load(&allow_list(22)).0, third);
 
         // Pinning other programs makes the description invalid.
         let pins = host.bpffs().join("weir/test");
         let layout = fs::read_dir(pins).unwrap().next().unwrap().unwrap().path();
         fs::remove_file(layout.join("sweep")).unwrap();
-        assert_ne!(load(&ssh()).0, third);
+        assert_ne!(load(&allow_list(22)).0, third);
     });
 }
 

@@ -12,7 +12,8 @@ use weir_loader::{Dataplane, GrantRequest, InstallOutcome, LoadError, Management
 use weir_model::{Amount, LimitId, Nanos, PolicyVersion, Scale, policy::PortRange};
 
 use crate::kernel_support::{
-    self, TestHost, Wire, amount, frames, limit, policy, stingy, udp, upgrade::Build, wait_for,
+    self, TestHost, Wire, allow_list, amount, frames, limit, policy, stingy, udp, upgrade::Build,
+    wait_for,
 };
 
 #[test]
@@ -105,17 +106,6 @@ fn another_allow_list_replaces_the_whole_earlier_one() {
         wait_for("15 packets", || counted().totals.received.packets == 15);
         assert_eq!(counted().of(Reason::Management).packets, 1);
     });
-}
-
-/// Returns an allow-list with one port, for all sources.
-fn allow_list(port: u16) -> Vec<ManagementEntry> {
-    vec![ManagementEntry {
-        ports: vec![PortRange {
-            first: port,
-            last: port,
-        }],
-        ..ManagementEntry::default()
-    }]
 }
 
 /// Guarantee 11.

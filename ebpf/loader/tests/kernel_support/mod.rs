@@ -29,7 +29,9 @@ use std::{
 };
 
 use nix::sys::socket::{ControlMessageOwned, MsgFlags, recvmsg, setsockopt, sockopt};
-use weir_loader::{AttachMode, Clock, Dataplane, Interfaces, LoadError, LoadOptions, detach, load};
+use weir_loader::{
+    AttachMode, Clock, Dataplane, Interfaces, LoadError, LoadOptions, ManagementEntry, detach, load,
+};
 use weir_model::{
     Amount, Cost, Limit, LimitId, Policy, Revision, Scale, Units, UnitsPerSecond,
     policy::{Match, Mode, OnExpiry, PortRange, Promise, Protocol},
@@ -389,6 +391,17 @@ pub fn policy(limits: impl IntoIterator<Item = Limit>) -> Policy {
         limits: limits.into_iter().collect(),
         ..Policy::default()
     }
+}
+
+/// Returns an allow-list with one port, for all sources.
+pub fn allow_list(port: u16) -> Vec<ManagementEntry> {
+    vec![ManagementEntry {
+        ports: vec![PortRange {
+            first: port,
+            last: port,
+        }],
+        ..ManagementEntry::default()
+    }]
 }
 
 /// Returns a datagram between two hosts of the tests.
