@@ -139,18 +139,22 @@ impl Dataplane {
         Ok(())
     }
 
-    /// Makes the index fit the active policy, which an earlier daemon may have written, and this daemon's allow-list. A new
-    /// generation on the same side ends the plans that CPUs have made under the earlier list.
+    /// Makes the index fit the active policy, which an earlier daemon may have written, and this daemon's allow-list.
     pub(crate) fn adopt_index(&mut self) -> Result<(), DataplaneError> {
         if self.generation != 0 && self.maps.index.is_new() {
             // Its pin was lost. Until the next policy, all sources are searched in the lists.
             let mark = Marks::listed(maps::side(self.generation));
             self.maps.index.replace(mark, all_addresses().into_iter());
         }
-        // The running program has its own allow-list, and stays if this start fails.
+        // The running program stays, with its allow-list, if this start fails.
         let mut management = self.maps.index.lone_ports();
         management.extend(&self.management_ports);
         self.write_ports([].into_iter(), &management)?;
+        self.end_plans()
+    }
+
+    /// Ends the plans that CPUs have made under an earlier index or allow-list, by a new generation on the same side.
+    pub(crate) fn end_plans(&mut self) -> Result<(), DataplaneError> {
         // Generation 0 means that there is no policy, also to other versions.
         if self.generation == 0 {
             return Ok(());

@@ -2,7 +2,7 @@
 //!
 //! The pinned state of an earlier daemon is reused: the maps with every bucket and grant, and the attachments, whose
 //! program is replaced atomically if it has changed. At every moment, packets are checked by the old program or
-//! by the new one. Each load has its own maps for the allow-list.
+//! by the new one. Each set of programs has its own maps for the allow-list.
 
 use std::{collections::BTreeSet, os::fd::AsFd as _, path::Path, time::Instant};
 
@@ -156,10 +156,7 @@ impl Loading<'_> {
     /// Reuses a pinned data plane of this layout.
     fn adopt(mut self) -> Result<Loaded, LoadError> {
         let mut object = match Object::pinned(self.own, self.options) {
-            Some(object) => {
-                object.update_allow_list(self.own, self.options)?;
-                object
-            }
+            Some(object) => object,
             None => Object::load(self.own, self.options, &mut self.undo)?,
         };
         object.sweep_new_table(self.own, self.options.sizes)?;
@@ -282,6 +279,12 @@ impl Loading<'_> {
             }
             attached => attached?,
         };
+        // Reused programs are the running ones, so a start that is refused must not have changed their allow-list.
+        if object.update_allow_list(self.own, self.options)? {
+            dataplane
+                .end_plans()
+                .map_err(|source| refused("the pinned state", source))?;
+        }
         self.undo.keep();
         // Previously pinned programs can stay until here: they use the same maps.
         object.pin(self.own, self.options)?;

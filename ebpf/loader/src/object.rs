@@ -114,21 +114,25 @@ impl Object {
         })
     }
 
-    /// Gives the programs of an earlier daemon the allow-list of the options, unless they have it.
+    /// Gives the programs of an earlier daemon the allow-list of the options, unless they have it. Returns true if it
+    /// has changed.
     pub(crate) fn update_allow_list(
         &self,
         pins: &PinDirectory,
         options: &LoadOptions,
-    ) -> Result<(), LoadError> {
+    ) -> Result<bool, LoadError> {
         let note = pins.pin(ALLOW_LIST_NOTE);
-        if fs::read_link(&note)
-            .is_ok_and(|written| written.as_os_str() == allow_list_hash(options).as_str())
+        let is_new = self.unloaded.is_some();
+        if is_new
+            || fs::read_link(&note)
+                .is_ok_and(|written| written.as_os_str() == allow_list_hash(options).as_str())
         {
-            return Ok(());
+            return Ok(false);
         }
         // An interrupted change leaves no note, so the next start repeats it.
         let _ = fs::remove_file(note);
-        management::write(&options.management, &self.allow_list)
+        management::write(&options.management, &self.allow_list)?;
+        Ok(true)
     }
 
     /// Pins the programs with their allow-list, for the next start.

@@ -108,14 +108,18 @@ fn another_allow_list_replaces_the_whole_earlier_one() {
     });
 }
 
+/// Plans belong to a CPU, so a test of them must not move to another one.
+fn stay_on_this_cpu() {
+    let mut cpus = CpuSet::new();
+    cpus.set(sched_getcpu().unwrap()).unwrap();
+    sched_setaffinity(Pid::from_raw(0), &cpus).unwrap();
+}
+
 /// Guarantee 11.
 #[test]
 fn a_new_port_of_the_allow_list_passes_although_its_flow_has_a_plan() {
     TestHost::run(|host| {
-        // Plans belong to a CPU.
-        let mut cpus = CpuSet::new();
-        cpus.set(sched_getcpu().unwrap()).unwrap();
-        sched_setaffinity(Pid::from_raw(0), &cpus).unwrap();
+        stay_on_this_cpu();
         let passes = |dataplane: &Dataplane, port| {
             let [source, destination] =
                 ["203.0.113.1", "198.18.0.2"].map(|text| text.parse().unwrap());
@@ -142,28 +146,37 @@ fn a_new_port_of_the_allow_list_passes_although_its_flow_has_a_plan() {
 /// Guarantee 11.
 #[test]
 fn the_running_program_keeps_its_allow_list_if_a_start_with_another_one_fails() {
-    TestHost::run(|host| {
-        host.wire("near", "far");
-        let mut options = host.options(&["near"]);
-        options.management = allow_list(22);
-        host.load(&options)
-            .unwrap()
-            .activate(&policy([stingy(0)]), PolicyVersion(1))
-            .unwrap();
-        // Without their description, the pinned programs are those of another version.
-        let build = Build::current(options.sizes.limit_slots, options.sizes.key_slots);
-        let layout = host.bpffs().join("weir/test").join(build.layout());
-        std::fs::remove_file(layout.join("loaded")).unwrap();
-        host.load(&host.options(&["lo"])).unwrap_err();
+    for is_other_version in [false, true] {
+        TestHost::run(move |host| {
+            stay_on_this_cpu();
+            host.wire("near", "far");
+            let mut options = host.options(&["near"]);
+            options.management = allow_list(22);
+            host.load(&options)
+                .unwrap()
+                .activate(&policy([stingy(0)]), PolicyVersion(1))
+                .unwrap();
+            if is_other_version {
+                // Without their description, the pinned programs are not reused.
+                let build = Build::current(options.sizes.limit_slots, options.sizes.key_slots);
+                let layout = host.bpffs().join("weir/test").join(build.layout());
+                std::fs::remove_file(layout.join("loaded")).unwrap();
+            }
+            let mut refused = host.options(&["lo"]);
+            refused.management = allow_list(443);
+            let error = host.load(&refused).unwrap_err();
+            assert!(matches!(error, LoadError::NativeRefused { .. }), "{error}");
 
-        let (far, near) = (Wire::open("far"), Wire::open("near"));
-        let [source, destination] = ["203.0.113.1", "198.18.0.2"].map(|text| text.parse().unwrap());
-        let passed = [443, 22].map(|port| {
-            (0..100).for_each(|_| far.send(&frames::tcp(source, destination, (40_000, port))));
-            near.drain()
+            let (far, near) = (Wire::open("far"), Wire::open("near"));
+            let [source, destination] =
+                ["203.0.113.1", "198.18.0.2"].map(|text| text.parse().unwrap());
+            let passed = [80, 443, 22].map(|port| {
+                (0..100).for_each(|_| far.send(&frames::tcp(source, destination, (40_000, port))));
+                near.drain()
+            });
+            assert_eq!(passed, [0, 0, 100], "another version: {is_other_version}");
         });
-        assert_eq!(passed, [0, 100]);
-    });
+    }
 }
 
 #[test]
