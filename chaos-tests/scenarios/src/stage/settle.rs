@@ -87,7 +87,9 @@ impl SettleRules<'_> {
     fn settle_interval(&self, episode: &Episode) -> Option<SettleInterval> {
         let ordinary = episode.fault.unsettles(self.timing);
         let outages = self.outages();
-        let overlapping = outages.iter().filter(|outage| meet(outage, &episode.bins));
+        // A fault ends when its daemon starts, and that has yet to find the fleet.
+        let needed = episode.bins.start..episode.bins.end + SETTLE_TICKS * bins(self.timing.tick);
+        let overlapping = outages.iter().filter(|outage| meet(outage, &needed));
         let back = overlapping
             .map(|outage| outage.end)
             .max()
@@ -333,6 +335,22 @@ mod tests {
             settled,
             [2_000..3_000 + W + TICKS],
             "two of three servers are a quorum"
+        );
+    }
+
+    #[test]
+    fn an_outage_just_after_a_start_delays_the_daemon_too() {
+        let with_outage_from = |start: Bin| {
+            found(&[
+                (KILLED, &[1], &[], 2_000..3_000),
+                (NO_QUORUM, &[], &[0, 1], start..9_000),
+            ])
+        };
+        assert_eq!(with_outage_from(3_100), [2_000..9_000 + W + TICKS]);
+        assert_eq!(
+            with_outage_from(3_000 + TICKS),
+            [2_000..3_000 + W + TICKS],
+            "the daemon has had the time to find its leader"
         );
     }
 
