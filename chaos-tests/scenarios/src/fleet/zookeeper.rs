@@ -27,6 +27,10 @@ const SERVER_TICK: Duration = Duration::from_millis(500);
 /// The shortest session that these servers grant.
 pub(super) const SHORTEST_SESSION: Duration = Duration::from_secs(1);
 const _: () = assert!(SHORTEST_SESSION.as_millis() == 2 * SERVER_TICK.as_millis());
+/// The ticks for which a server goes on without the others: 10 s, as with ZooKeeper's usual settings. No pause of its
+/// leader may last that long. If both followers give up on a leader that then returns, ZooKeeper 3.8.0 can lose their
+/// acknowledgements while they rejoin it, and never commits again.
+const SYNC_LIMIT_TICKS: u32 = 20;
 
 /// Start script of the Debian package.
 const SCRIPT: &str = "/usr/share/zookeeper/bin/zkServer.sh";
@@ -120,21 +124,6 @@ impl Ensemble {
             .context("cannot start ZooKeeper")?;
         *child = Some(started);
         Ok(())
-    }
-
-    /// Restarts all servers with another `syncLimit`: the ticks for which a server goes on without the others.
-    pub(crate) fn set_sync_limit(&mut self, ticks: u32) -> Result<()> {
-        for server in 0..self.len() {
-            self.kill(server)?;
-            let path = self.servers[server].home.join("zoo.cfg");
-            // The last line of a key counts.
-            fs::write(
-                &path,
-                format!("{}syncLimit={ticks}\n", fs::read_to_string(&path)?),
-            )?;
-        }
-        (0..self.len()).try_for_each(|server| self.start(server))?;
-        self.wait_until_serving()
     }
 
     /// Copies the data of all servers while they run.
@@ -255,7 +244,7 @@ impl Server {
 
 fn configuration(plan: &Plan, address: Ipv4Addr, data: &Path) -> String {
     let mut text = format!(
-        "tickTime={tick}\ninitLimit=20\nsyncLimit=10\ndataDir={data}\nclientPort={ZOOKEEPER_PORT}\n\
+        "tickTime={tick}\ninitLimit=20\nsyncLimit={SYNC_LIMIT_TICKS}\ndataDir={data}\nclientPort={ZOOKEEPER_PORT}\n\
          clientPortAddress={address}\nminSessionTimeout={session}\nmaxClientCnxns=0\n\
          admin.enableServer=false\n4lw.commands.whitelist=srvr\n",
         tick = SERVER_TICK.as_millis(),

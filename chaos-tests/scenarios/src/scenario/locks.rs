@@ -16,8 +16,6 @@ use crate::{
     progress,
 };
 
-/// A server that is cut off answers reads for 10 s, as with ZooKeeper's usual settings.
-const SYNC_LIMIT_TICKS: u32 = 20;
 /// Number of hand-overs after each fault.
 const HAND_OVERS: usize = 50;
 /// Time after which the servers have ended a silent session of locks. They grant at most 10 s.
@@ -74,9 +72,6 @@ fn run(fleet: &mut Fleet, faults: &[Fault]) -> Result<Vec<Finding>> {
     });
     let pins = pins.collect();
     fleet.network.add_faults(pins)?;
-    progress::step("servers", || {
-        fleet.ensemble.set_sync_limit(SYNC_LIMIT_TICKS)
-    })?;
     let holders = Holders::start(fleet)?;
     let mut needlessly_stopped = 0_u32;
     for fault in faults {

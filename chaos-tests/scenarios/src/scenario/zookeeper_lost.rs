@@ -81,15 +81,18 @@ fn leader_changes(fleet: &mut Fleet) -> Result<()> {
     fleet.wait_for_zookeeper(true)
 }
 
-/// Stops two of three servers without closing their connections.
+/// Stops the followers without closing their connections. The outage is too long for a pause of the leader.
 fn quorum_is_lost(fleet: &mut Fleet) -> Result<()> {
-    for server in 1..fleet.ensemble.len() {
+    let leader = fleet.ensemble.leader();
+    let leader = leader.context("no ZooKeeper server leads")?;
+    let followers = (0..fleet.ensemble.len()).filter(|server| *server != leader);
+    for server in followers.clone() {
         fleet.ensemble.pause(server)?;
     }
     let begun = clock::this_bin();
     fleet.wait_for_zookeeper(false)?;
     clock::sleep_until(begun + OUTAGE.as_millis() as u64);
-    for server in 1..fleet.ensemble.len() {
+    for server in followers {
         fleet.ensemble.resume(server)?;
     }
     fleet.ensemble.wait_until_serving()?;
