@@ -355,7 +355,8 @@ impl Evaluation<'_> {
             ),
             self.finding(
                 "shares are back once ZooKeeper has a quorum",
-                quorum.and_then(|from| self.settled(from, from)),
+                // Without an election, the last sample without a quorum precedes the end of the fault.
+                quorum.and_then(|from| self.settled(from, from.max(last?))),
                 (0.0, ticks),
                 "ticks",
             ),

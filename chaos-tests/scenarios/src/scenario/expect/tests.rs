@@ -160,6 +160,11 @@ fn everything_lost(all_fall: bool, quorum: Bin, full: Bin) -> Vec<String> {
 #[test]
 fn recovery_is_measured_from_the_quorum() {
     assert_eq!(everything_lost(true, 8_400, 9_300), NONE);
+    assert_eq!(
+        everything_lost(true, 8_000, 8_500),
+        NONE,
+        "the last sample without a quorum is older than the repair"
+    );
     let late = everything_lost(true, 8_400, 9_600);
     assert_eq!(late.len(), 2, "utilisation and shares: {late:?}");
     let never = everything_lost(true, 90_000, 9_300);
