@@ -29,8 +29,10 @@ use super::{
 };
 
 /// The first and the longest pause after a failed attempt to get a session. Each attempt already
-/// retries unreachable servers.
-const ATTEMPT_PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
+/// retries unreachable servers. A fleet that has also lost its leader stays at its floors for the
+/// rest of a pause after ZooKeeper's return, so the longest one is only a few ticks.
+const ATTEMPT_PAUSES: (Duration, Duration) =
+    (Duration::from_millis(100), Duration::from_millis(250));
 /// The same after rejected credentials. Each attempt costs the servers a session.
 const REFUSAL_PAUSES: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(60));
 /// The pause before a new session if a server ended the last one.
