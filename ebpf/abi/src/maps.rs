@@ -225,6 +225,9 @@ pub const SOURCE_SETS: usize = 64;
 pub const MANAGEMENT_ENTRIES: usize = 32;
 /// Maximum number of source prefixes in the management allow-list, for each address family.
 pub const MANAGEMENT_PREFIXES: usize = 4_096;
+/// Size of [`MANAGEMENT_SOURCES4`] and [`MANAGEMENT_SOURCES6`]. They hold two lists during a change, and Linux 6.1
+/// replaces no value in a full trie.
+pub const MANAGEMENT_SOURCES: usize = 2 * MANAGEMENT_PREFIXES + 1;
 /// Number of ports of a protocol.
 pub const PORTS: usize = 65_536;
 /// Number of entries in [`MANAGEMENT_PORTS`].

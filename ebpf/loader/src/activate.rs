@@ -139,7 +139,8 @@ impl Dataplane {
         Ok(())
     }
 
-    /// Makes the index fit the active policy, which an earlier daemon may have written, and this daemon's allow-list.
+    /// Makes the index fit the active policy, which an earlier daemon may have written, and this daemon's allow-list. A new
+    /// generation on the same side ends the plans that CPUs have made under the earlier list.
     pub(crate) fn adopt_index(&mut self) -> Result<(), DataplaneError> {
         if self.generation != 0 && self.maps.index.is_new() {
             // Its pin was lost. Until the next policy, all sources are searched in the lists.
@@ -150,11 +151,6 @@ impl Dataplane {
         let mut management = self.maps.index.lone_ports();
         management.extend(&self.management_ports);
         self.write_ports([].into_iter(), &management)?;
-        self.end_plans()
-    }
-
-    /// Ends the plans that CPUs have made under an earlier index or allow-list, by a new generation on the same side.
-    pub(crate) fn end_plans(&mut self) -> Result<(), DataplaneError> {
         // Generation 0 means that there is no policy, also to other versions.
         if self.generation == 0 {
             return Ok(());

@@ -29,6 +29,7 @@ mod known;
 mod loader;
 mod maintenance;
 mod management;
+mod management_maps;
 mod maps;
 mod membership;
 mod memory;

@@ -15,6 +15,7 @@ use crate::{
     error::{LoadError, file_error, refused},
     handover::{self, Predecessor},
     hooks::{self, Attacher, Coverage, Interface, Targets, groups},
+    management_maps::Change,
     maps::Maps,
     memory,
     object::{self, Object},
@@ -53,6 +54,7 @@ pub fn load(options: &LoadOptions) -> Result<Dataplane, LoadError> {
         targets: &targets,
         own: &own,
         undo,
+        allow_list: None,
     };
     let damage = object::check_shapes(&own, options.sizes).err();
     let (mut dataplane, interfaces) = if let Some(damage) = damage {
@@ -136,6 +138,8 @@ struct Loading<'a> {
     targets: &'a Targets,
     own: &'a PinDirectory,
     undo: Undo,
+    /// The change of the allow-list of reused programs, which may be the running ones.
+    allow_list: Option<Change>,
 }
 
 /// A data plane, and its interfaces.
@@ -155,7 +159,19 @@ impl Loading<'_> {
 
     /// Reuses a pinned data plane of this layout.
     fn adopt(mut self) -> Result<Loaded, LoadError> {
-        let mut object = match Object::pinned(self.own, self.options) {
+        let mut reused = Object::pinned(self.own, self.options);
+        match reused
+            .as_ref()
+            .map(|object| object.change_allow_list(self.options))
+        {
+            Some(Ok(change)) => self.allow_list = change,
+            Some(Err(error)) => {
+                warn!(%error, "the loaded programs cannot take `management`: loading new ones");
+                reused = None;
+            }
+            None => {}
+        }
+        let mut object = match reused {
             Some(object) => object,
             None => Object::load(self.own, self.options, &mut self.undo)?,
         };
@@ -272,20 +288,24 @@ impl Loading<'_> {
                 .present()
                 .map(|(name, link)| (name, link.index)),
         )?;
-        let interfaces = match self.attach_with(&mut object) {
+        let attached = match self.attach_with(&mut object) {
             Err(LoadError::NotLoaded) => {
                 object = Object::load(self.own, self.options, &mut self.undo)?;
-                self.attach_with(&mut object)?
+                self.attach_with(&mut object)
             }
-            attached => attached?,
+            attached => attached,
         };
-        // Reused programs are the running ones, so a start that is refused must not have changed their allow-list.
-        if object.update_allow_list(self.own, self.options)? {
-            dataplane
-                .end_plans()
-                .map_err(|source| refused("the pinned state", source))?;
+        // Unless every interface has refused, the programs may run where only the new list lets the operator in.
+        if attached
+            .as_ref()
+            .is_err_and(|error| !error.concerns_one_interface())
+            && let Some(change) = self.allow_list.take()
+        {
+            change.keep_both();
         }
+        let interfaces = attached?;
         self.undo.keep();
+        self.allow_list.map_or(Ok(()), Change::finish)?;
         // Previously pinned programs can stay until here: they use the same maps.
         object.pin(self.own, self.options)?;
         dataplane.programs = object

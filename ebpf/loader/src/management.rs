@@ -1,20 +1,13 @@
 //! The management allow-list: traffic that passes before any limit is checked.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    os::fd::{AsFd as _, OwnedFd},
-};
+use std::collections::{BTreeMap, BTreeSet};
 
-use aya::maps::{Array, Map, MapData};
 use weir_abi::{ManagementSource, maps};
 use weir_model::{policy::PortRange, prefix::Prefix};
 
 use crate::{
     compile::{all_addresses, flatten},
-    error::{LoadError, refused},
-    sys,
-    tries::Tries,
-    typed::typed,
+    error::LoadError,
 };
 
 /// An entry of the allow-list. A packet passes if its protocol is in `protocols`, its destination port is in
@@ -34,78 +27,35 @@ pub struct ManagementEntry {
 const WITH_PORTS: [(u8, u32); 2] = [(17, 0), (6, maps::PORTS as u32)];
 
 /// The allow-list as tables.
-struct Tables {
-    /// Entries by index into [`maps::MANAGEMENT_PORTS`].
-    ports: BTreeMap<u32, u32>,
-    sources: Vec<(Prefix, ManagementSource)>,
+#[derive(PartialEq, Eq)]
+pub(crate) struct Tables {
+    /// Entries by index into [`maps::MANAGEMENT_PORTS`], without the indexes that have none.
+    pub(crate) ports: BTreeMap<u32, u32>,
+    pub(crate) highest_port: u32,
+    pub(crate) sources: BTreeMap<Prefix, ManagementSource>,
 }
 
-/// The maps of the allow-list, each with the name of its pin. Every load of the programs has its own, and no daemon
-/// keeps a descriptor of them.
-pub(crate) const MAPS: [(&str, &str); 4] = [
-    (maps::MANAGEMENT_PORTS, "management-ports"),
-    (maps::HIGHEST_MANAGEMENT_PORT, "management-bound"),
-    (maps::MANAGEMENT_SOURCES4, "management-sources4"),
-    (maps::MANAGEMENT_SOURCES6, "management-sources6"),
-];
-
-/// Replaces the allow-list in its [`MAPS`]. While that runs, a packet may be judged by parts of both lists.
-pub(crate) fn write(
-    entries: &[ManagementEntry],
-    [ports, bound, v4, v6]: &[OwnedFd; 4],
-) -> Result<(), LoadError> {
-    let tables = compile(entries)?;
-    let open = |name, map: &OwnedFd| {
-        let map = map.try_clone().map_err(|source| refused(name, source))?;
-        MapData::from_fd(map).map_err(|source| refused(name, source))
-    };
-    let array = |name, map| typed::<Array<MapData, u32>>(name, Map::Array(open(name, map)?));
-    let (mut by_index, mut highest) = (
-        array(maps::MANAGEMENT_PORTS, ports)?,
-        array(maps::HIGHEST_MANAGEMENT_PORT, bound)?,
-    );
-    let mut sources = Tries::new(
-        [maps::MANAGEMENT_SOURCES4, maps::MANAGEMENT_SOURCES6],
-        |name| {
-            open(
-                name,
-                if name == maps::MANAGEMENT_SOURCES4 {
-                    v4
-                } else {
-                    v6
-                },
-            )
-            .map(Map::LpmTrie)
-        },
-    )?;
-
-    let (mut indexes, mut before) = (
-        vec![0; maps::MANAGEMENT_INDEXES],
-        vec![0_u32; maps::MANAGEMENT_INDEXES],
-    );
-    // SAFETY: aya has checked that keys and values are `u32`, and both buffers have room for the same number.
-    let read =
-        unsafe { sys::lookup_batch(ports.as_fd(), 0, &mut indexes, before.as_mut_ptr().cast()) };
-    read.map_err(|source| refused(maps::MANAGEMENT_PORTS, source))?;
-    for (index, before) in (0..).zip(before) {
-        let bits = tables.ports.get(&index).copied().unwrap_or_default();
-        if bits != before {
-            by_index
-                .set(index, bits, 0)
-                .map_err(|error| refused(maps::MANAGEMENT_PORTS, error))?;
+impl Tables {
+    /// Returns tables that pass every packet which one of the two passes. Entries with the same number are merged,
+    /// so the ports of one also pass from the sources of the other.
+    pub(crate) fn union(&self, other: &Self) -> Result<Self, LoadError> {
+        let mut ports = self.ports.clone();
+        for (index, entries) in &other.ports {
+            *ports.entry(*index).or_default() |= entries;
         }
+        let sources = self.sources.iter().chain(&other.sources);
+        let sources = merged(sources.map(|(prefix, source)| (*prefix, *source)));
+        bounded(
+            "source prefixes together with the earlier list",
+            sources.len(),
+            2 * maps::MANAGEMENT_PREFIXES,
+        )?;
+        Ok(Self {
+            ports,
+            highest_port: self.highest_port.max(other.highest_port),
+            sources,
+        })
     }
-    highest
-        .set(
-            0,
-            ports_of(entries).last().map_or(0, |port| u32::from(*port)),
-            0,
-        )
-        .map_err(|error| refused(maps::HIGHEST_MANAGEMENT_PORT, error))?;
-    let written = sources
-        .clear(0)
-        .and_then(|()| sources.insert_all(0, tables.sources));
-    written.map_err(|error| refused("the allow-list's sources", error))
 }
 
 /// Returns the TCP and UDP ports of the allow-list.
@@ -119,10 +69,10 @@ pub(crate) fn ports_of(entries: &[ManagementEntry]) -> BTreeSet<u16> {
         .collect()
 }
 
-fn compile(entries: &[ManagementEntry]) -> Result<Tables, LoadError> {
+pub(crate) fn compile(entries: &[ManagementEntry]) -> Result<Tables, LoadError> {
     bounded("entries", entries.len(), maps::MANAGEMENT_ENTRIES)?;
     let mut ports: BTreeMap<u32, u32> = BTreeMap::new();
-    let mut of_prefix: BTreeMap<Prefix, Vec<ManagementSource>> = BTreeMap::new();
+    let mut sources = Vec::new();
     for (number, entry) in entries.iter().enumerate() {
         for index in indexes(entry) {
             *ports.entry(index).or_default() |= 1 << number;
@@ -133,25 +83,39 @@ fn compile(entries: &[ManagementEntry]) -> Result<Tables, LoadError> {
             entry.from.clone()
         };
         for prefix in from {
-            of_prefix.entry(prefix).or_default().push(ManagementSource {
+            let source = ManagementSource {
                 entries: 1 << number,
                 named: u32::from(prefix.length() > 0) << number,
-            });
+            };
+            sources.push((prefix, source));
         }
     }
-    let sources: Vec<_> = flatten(of_prefix)
-        .into_iter()
-        .map(|(prefix, parts)| {
-            let mut all = ManagementSource::default();
-            for part in parts {
-                all.entries |= part.entries;
-                all.named |= part.named;
-            }
-            (prefix, all)
-        })
-        .collect();
+    let sources = merged(sources);
     bounded("source prefixes", sources.len(), maps::MANAGEMENT_PREFIXES)?;
-    Ok(Tables { ports, sources })
+    Ok(Tables {
+        ports,
+        highest_port: ports_of(entries).last().map_or(0, |port| u32::from(*port)),
+        sources,
+    })
+}
+
+/// Gives each prefix the entries of all prefixes that contain it, since a trie finds only the longest one.
+fn merged(
+    sources: impl IntoIterator<Item = (Prefix, ManagementSource)>,
+) -> BTreeMap<Prefix, ManagementSource> {
+    let mut of_prefix: BTreeMap<Prefix, Vec<ManagementSource>> = BTreeMap::new();
+    for (prefix, source) in sources {
+        of_prefix.entry(prefix).or_default().push(source);
+    }
+    let merged = flatten(of_prefix).into_iter().map(|(prefix, parts)| {
+        let mut all = ManagementSource::default();
+        for part in parts {
+            all.entries |= part.entries;
+            all.named |= part.named;
+        }
+        (prefix, all)
+    });
+    merged.collect()
 }
 
 /// Returns the indexes of an entry in [`maps::MANAGEMENT_PORTS`].
@@ -245,6 +209,23 @@ mod tests {
         assert_eq!(bits["198.18.7.0/24"], (0b111, 0b011));
         assert_eq!(bits["0.0.0.0/0"], (0b100, 0));
         assert_eq!(bits["::/0"], (0b100, 0));
+    }
+
+    #[test]
+    fn a_union_has_room_for_two_of_the_largest_lists() {
+        let largest = |network: u8| {
+            let hosts = (0..maps::MANAGEMENT_PREFIXES)
+                .map(|host| format!("10.{network}.{}.{}/32", host / 256, host % 256));
+            let from = hosts.map(|host| host.parse().unwrap()).collect();
+            compile(&[ManagementEntry {
+                from,
+                ..entry(&[22], &[])
+            }])
+            .unwrap()
+        };
+        let two = largest(0).union(&largest(1)).unwrap();
+        assert!(two.union(&largest(1)).unwrap() == two);
+        assert!(two.union(&largest(2)).is_err());
     }
 
     #[test]

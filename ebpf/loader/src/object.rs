@@ -1,9 +1,7 @@
 //! The embedded object in the kernel: its maps and programs.
 
 use std::{
-    fs,
-    hash::{DefaultHasher, Hash as _, Hasher as _},
-    io,
+    fs, io,
     os::fd::{AsFd as _, BorrowedFd, OwnedFd},
     path::Path,
 };
@@ -19,7 +17,9 @@ use crate::{
     attachment::Place,
     error::{LoadError, file_error, refused},
     kernel_types::PacketRecord,
-    management, memory,
+    management,
+    management_maps::{self, Change, ManagementMaps},
+    memory,
     options::{Chain, Clock, LoadOptions, Sizes},
     pins::PinDirectory,
     programs::{Programs, ephemeral_ports},
@@ -29,13 +29,10 @@ use crate::{
     undo::Undo,
 };
 
-/// The symbolic link that describes the content of the pinned allow-list.
-const ALLOW_LIST_NOTE: &str = "management";
-
 /// The loaded programs, and those that can still be loaded with the same maps.
 pub(crate) struct Object {
     programs: Programs,
-    /// Their [`management::MAPS`].
+    /// Their [`management_maps::MAPS`].
     allow_list: [OwnedFd; 4],
     /// `None` for the programs of an earlier daemon.
     unloaded: Option<Unloaded>,
@@ -63,7 +60,7 @@ impl Object {
             attachable: Default::default(),
         };
         let allow_list = allow_list(&object)?;
-        management::write(&options.management, &allow_list)?;
+        ManagementMaps::open(&allow_list)?.write(&management::compile(&options.management)?)?;
         let test_clock = match options.clock {
             Clock::Boot => None,
             Clock::Test => Some(open_array(&object, maps::TEST_CLOCK)?),
@@ -104,7 +101,7 @@ impl Object {
     pub(crate) fn pinned(pins: &PinDirectory, options: &LoadOptions) -> Option<Self> {
         let programs = Programs::pinned(pins, options)?;
         let [ports, bound, v4, v6] =
-            management::MAPS.map(|(_, pin)| sys::open_pinned(&pins.pin(pin)).ok());
+            management_maps::MAPS.map(|(_, pin)| sys::open_pinned(&pins.pin(pin)).ok());
         let fits = |name: &str| check_shape(name, options.sizes, &pins.pin(name)).is_ok();
         maps::PINNED.iter().all(|name| fits(name)).then_some(Self {
             programs,
@@ -114,35 +111,21 @@ impl Object {
         })
     }
 
-    /// Gives the programs of an earlier daemon the allow-list of the options, unless they have it. Returns true if it
-    /// has changed.
-    pub(crate) fn update_allow_list(
+    /// Begins to give the programs the allow-list of the options. Returns `None` if they have it.
+    pub(crate) fn change_allow_list(
         &self,
-        pins: &PinDirectory,
         options: &LoadOptions,
-    ) -> Result<bool, LoadError> {
-        let note = pins.pin(ALLOW_LIST_NOTE);
-        let is_new = self.unloaded.is_some();
-        if is_new
-            || fs::read_link(&note)
-                .is_ok_and(|written| written.as_os_str() == allow_list_hash(options).as_str())
-        {
-            return Ok(false);
-        }
-        // An interrupted change leaves no note, so the next start repeats it.
-        let _ = fs::remove_file(note);
-        management::write(&options.management, &self.allow_list)?;
-        Ok(true)
+    ) -> Result<Option<Change>, LoadError> {
+        let new = management::compile(&options.management)?;
+        Change::begin(ManagementMaps::open(&self.allow_list)?, new)
     }
 
     /// Pins the programs with their allow-list, for the next start.
     pub(crate) fn pin(&self, pins: &PinDirectory, options: &LoadOptions) -> Result<(), LoadError> {
-        let _ = fs::remove_file(pins.pin(ALLOW_LIST_NOTE));
-        for ((_, name), map) in management::MAPS.iter().zip(&self.allow_list) {
+        for ((_, name), map) in management_maps::MAPS.iter().zip(&self.allow_list) {
             pins.replace_pin(name, map.as_fd())?;
         }
-        self.programs.pin(pins, options)?;
-        pins.write_note(ALLOW_LIST_NOTE, &allow_list_hash(options))
+        self.programs.pin(pins, options)
     }
 
     pub(crate) const fn programs(&self) -> &Programs {
@@ -181,12 +164,6 @@ impl Object {
     pub(crate) fn sweep_table(&self, sizes: Sizes) -> Result<(), LoadError> {
         sweep_all(self.programs.sweep.as_fd(), sizes).map_err(|source| refused(maps::KEYS, source))
     }
-}
-
-fn allow_list_hash(options: &LoadOptions) -> String {
-    let mut hasher = DefaultHasher::new();
-    format!("{:?}", options.management).hash(&mut hasher);
-    format!("{:016x}", hasher.finish())
 }
 
 fn load_object(
@@ -297,7 +274,7 @@ fn sweep_all(program: BorrowedFd<'_>, sizes: Sizes) -> io::Result<()> {
 
 /// Returns the maps of the allow-list.
 fn allow_list(object: &Ebpf) -> Result<[OwnedFd; 4], LoadError> {
-    let [ports, bound, v4, v6] = management::MAPS.map(|(name, _)| {
+    let [ports, bound, v4, v6] = management_maps::MAPS.map(|(name, _)| {
         let map = open(object, name)?;
         map.fd()
             .as_fd()

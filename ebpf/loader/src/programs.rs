@@ -20,7 +20,7 @@ use weir_abi::maps;
 use crate::{
     attachment::Place,
     error::{LoadError, file_error},
-    management,
+    management_maps,
     options::{Clock, LoadOptions},
     pins::PinDirectory,
     sys,
@@ -134,7 +134,7 @@ impl Programs {
         }
         let names = maps::PINNED
             .into_iter()
-            .chain(management::MAPS.map(|(_, pin)| pin));
+            .chain(management_maps::MAPS.map(|(_, pin)| pin));
         let paths = Vec::from_iter(names.map(|name| pins.pin(name)));
         for path in paths.iter().chain(chain.as_ref().map(|chain| &chain.path)) {
             let id = sys::info::<sys::MapInfo>(sys::open_pinned_read_only(path)?.as_fd())?.id;

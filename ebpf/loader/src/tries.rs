@@ -1,14 +1,16 @@
 //! Tries of prefixes, read and written in batches.
 
 use std::{
+    collections::BTreeMap,
     io,
     marker::PhantomData,
+    net::IpAddr,
     os::fd::{AsFd as _, OwnedFd},
 };
 
 use aya::maps::Map;
 use weir_abi::{
-    Plain, bytes_of,
+    Plain, bytes_of, from_bytes,
     maps::{Key4, Key6, SIDE_BITS},
 };
 use weir_model::prefix::Prefix;
@@ -77,6 +79,37 @@ impl<V: Plain> Tries<V> {
         self.v6.update(side, &v6.0, &v6.1)
     }
 
+    /// Returns the prefixes of one side, with their values.
+    pub(crate) fn entries(&self, side: u32) -> Result<BTreeMap<Prefix, V>, DataplaneError> {
+        let mut entries = BTreeMap::new();
+        for trie in [&self.v4, &self.v6] {
+            let (keys, values) = trie.find(side)?;
+            let prefixes = keys.chunks_exact(trie.key_bytes).map(prefix_of);
+            let values = values.chunks_exact(trie.value_bytes).map(from_bytes::<V>);
+            entries.extend(
+                prefixes
+                    .zip(values)
+                    .filter_map(|(prefix, value)| prefix.zip(value)),
+            );
+        }
+        Ok(entries)
+    }
+
+    /// Removes prefixes that one side has.
+    pub(crate) fn remove_all(
+        &mut self,
+        side: u32,
+        prefixes: impl IntoIterator<Item = Prefix>,
+    ) -> Result<(), DataplaneError> {
+        let mut keys = [Vec::new(), Vec::new()];
+        for prefix in prefixes {
+            let is_v6 = prefix.address().is_ipv6();
+            push_key(&mut keys[usize::from(is_v6)], side, prefix);
+        }
+        self.v4.delete(&keys[0])?;
+        self.v6.delete(&keys[1])
+    }
+
     /// Removes all prefixes of one side.
     pub(crate) fn clear(&mut self, side: u32) -> Result<(), DataplaneError> {
         self.v4.clear(side)?;
@@ -87,17 +120,28 @@ impl<V: Plain> Tries<V> {
 fn push_key(keys: &mut Vec<u8>, side: u32, prefix: Prefix) {
     let prefix_length = SIDE_BITS + u32::from(prefix.length());
     match prefix.address() {
-        std::net::IpAddr::V4(address) => keys.extend_from_slice(bytes_of(&Key4 {
+        IpAddr::V4(address) => keys.extend_from_slice(bytes_of(&Key4 {
             prefix_length,
             side,
             address: address.octets(),
         })),
-        std::net::IpAddr::V6(address) => keys.extend_from_slice(bytes_of(&Key6 {
+        IpAddr::V6(address) => keys.extend_from_slice(bytes_of(&Key6 {
             prefix_length,
             side,
             address: address.octets(),
         })),
     }
+}
+
+/// Returns the prefix in a key of either address family.
+fn prefix_of(key: &[u8]) -> Option<Prefix> {
+    let (prefix_length, address) = if key.len() == size_of::<Key4>() {
+        from_bytes(key).map(|key: Key4| (key.prefix_length, IpAddr::from(key.address)))?
+    } else {
+        from_bytes(key).map(|key: Key6| (key.prefix_length, IpAddr::from(key.address)))?
+    };
+    let length = prefix_length.checked_sub(SIDE_BITS)?;
+    Prefix::containing(address, length.try_into().ok()?)
 }
 
 impl Trie {
@@ -144,7 +188,7 @@ impl Trie {
         let known = self.keys[side as usize].take();
         // If some keys are missing, the trie is searched for the remaining ones.
         if known.is_none_or(|keys| self.delete(&keys).is_err()) {
-            let found = self.find(side)?;
+            let (found, _) = self.find(side)?;
             self.delete(&found)?;
         }
         self.keys[side as usize] = Some(Vec::new());
@@ -161,10 +205,10 @@ impl Trie {
         Ok(())
     }
 
-    /// Returns the keys of one side. This takes longer than writing them.
-    fn find(&self, side: u32) -> Result<Vec<u8>, DataplaneError> {
+    /// Returns the keys and the values of one side. This takes longer than writing them.
+    fn find(&self, side: u32) -> Result<(Vec<u8>, Vec<u8>), DataplaneError> {
         // All keys are read before any is removed, since removal changes their order.
-        let mut own = Vec::new();
+        let (mut own_keys, mut own_values) = (Vec::new(), Vec::new());
         let mut at = vec![0; self.key_bytes];
         let mut is_first = true;
         let mut keys = vec![0; MAX_BATCH_ENTRIES * self.key_bytes];
@@ -183,13 +227,15 @@ impl Trie {
             };
             let (count, is_end) = read.map_err(self.failed())?;
             is_first = false;
-            for key in keys.chunks_exact(self.key_bytes).take(count) {
+            let found = keys.chunks_exact(self.key_bytes).take(count);
+            for (key, value) in found.zip(values.chunks_exact(self.value_bytes)) {
                 if key[size_of::<u32>()..].starts_with(&side.to_ne_bytes()) {
-                    own.extend_from_slice(key);
+                    own_keys.extend_from_slice(key);
+                    own_values.extend_from_slice(value);
                 }
             }
             if is_end {
-                return Ok(own);
+                return Ok((own_keys, own_values));
             }
         }
     }

@@ -10,7 +10,8 @@ use weir_loader::{
 use weir_model::{LimitId, Nanos, PolicyVersion};
 
 use crate::kernel_support::{
-    TestHost, Wire, allow_list, amount, ip, limit, policy, stingy, udp, upgrade, wait_for,
+    TestHost, Wire, allow_list, amount, ip, limit, policy, program_id, stingy, udp, upgrade,
+    wait_for,
 };
 
 /// Returns the files below a directory, without those that the kernel adds to each BPF file system.
@@ -471,15 +472,6 @@ fn link_id(bpffs: &Path) -> String {
     let output = std::process::Command::new("bpftool").args(show).output();
     let text = String::from_utf8(output.unwrap().stdout).unwrap();
     text.split(':').next().unwrap().to_owned()
-}
-
-fn program_id(interface: &str) -> String {
-    let output = std::process::Command::new("ip")
-        .args(["link", "show", interface])
-        .output();
-    let text = String::from_utf8(output.unwrap().stdout).unwrap();
-    let (_, rest) = text.split_once("prog/xdp id ").unwrap();
-    rest.split_whitespace().next().unwrap().to_owned()
 }
 
 fn ip_attach(id: &str) {

@@ -1,19 +1,25 @@
 //! Real packets on real interfaces. The receiver counts those that pass.
 //! Guarantee 7.
 
-use std::{net::IpAddr, time::Duration};
+use std::{
+    net::{IpAddr, Ipv4Addr},
+    thread,
+    time::Duration,
+};
 
 use nix::{
     sched::{CpuSet, sched_getcpu, sched_setaffinity},
     unistd::Pid,
 };
 use weir_abi::{Reason, maps};
-use weir_loader::{Dataplane, GrantRequest, InstallOutcome, LoadError, ManagementEntry};
+use weir_loader::{
+    Dataplane, GrantRequest, InstallOutcome, LoadError, LoadOptions, ManagementEntry,
+};
 use weir_model::{Amount, LimitId, Nanos, PolicyVersion, Scale, policy::PortRange};
 
 use crate::kernel_support::{
-    self, TestHost, Wire, allow_list, amount, frames, limit, policy, stingy, udp, upgrade::Build,
-    wait_for,
+    self, TestHost, Wire, allow_list, amount, frames, limit, policy, program_id, stingy, udp,
+    upgrade::Build, wait_for,
 };
 
 #[test]
@@ -141,6 +147,73 @@ fn a_new_port_of_the_allow_list_passes_although_its_flow_has_a_plan() {
             assert_eq!(passes(&dataplane, port), [true; 3]);
         }
     });
+}
+
+/// Guarantee 11.
+#[test]
+fn the_largest_allow_list_changes_without_a_drop_of_a_packet_that_both_lists_have() {
+    TestHost::run(|host| {
+        host.wire("near", "far");
+        let mut options = host.options(&["near"]);
+        // The entry for SSH changes its position and its prefix, and the other one all of its sources.
+        let list = |round: u8| {
+            let mut list = [allow_list(22), allow_list(179)].concat();
+            let admins = ["203.0.113.0/24", "203.0.0.0/16"][usize::from(round % 2)];
+            list[0].from = vec![admins.parse().unwrap()];
+            let first = Ipv4Addr::new(10, round, 0, 0).to_bits();
+            let peers = (first..).take(maps::MANAGEMENT_PREFIXES - 1);
+            let peers = peers.map(|peer| format!("{}/32", Ipv4Addr::from_bits(peer)));
+            list[1].from = peers.map(|peer| peer.parse().unwrap()).collect();
+            list.rotate_left(usize::from(round % 2));
+            list
+        };
+        options.management = list(0);
+        host.load(&options)
+            .unwrap()
+            .activate(&policy([stingy(0)]), PolicyVersion(1))
+            .unwrap();
+        let program = program_id("near");
+        for round in 1..=4 {
+            options.management = list(round);
+            assert_eq!(drops_of_ssh_during_start(host, &options, "far"), 0);
+            assert_eq!(program_id("near"), program);
+        }
+    });
+}
+
+/// Guarantee 11.
+#[test]
+fn a_further_interface_has_the_new_allow_list_from_its_first_packet() {
+    TestHost::run(|host| {
+        host.wire("near", "far");
+        host.wire("added", "admins");
+        host.load(&host.options(&["near"]))
+            .unwrap()
+            .activate(&policy([stingy(0)]), PolicyVersion(1))
+            .unwrap();
+        let mut options = host.options(&["added", "near"]);
+        options.management = allow_list(22);
+        assert_eq!(drops_of_ssh_during_start(host, &options, "admins"), 0);
+    });
+}
+
+/// Sends SSH packets on an interface while a daemon starts. Returns the number of packets that limits have dropped.
+fn drops_of_ssh_during_start(host: &TestHost, options: &LoadOptions, interface: &str) -> u64 {
+    let [source, destination] = ["203.0.113.1", "198.18.0.2"].map(|text| text.parse().unwrap());
+    let ssh = frames::tcp(source, destination, (40_000, 22));
+    let wire = Wire::open(interface);
+    let dataplane = thread::scope(|scope| {
+        let start = scope.spawn(|| host.load(options).unwrap());
+        while !start.is_finished() {
+            wire.send(&ssh);
+        }
+        start.join().unwrap()
+    });
+    let counted = |reason| dataplane.counters().unwrap().of(reason).packets;
+    let passed = counted(Reason::Management);
+    wire.send(&ssh);
+    wait_for("the last packet", || counted(Reason::Management) > passed);
+    counted(Reason::OverLimit)
 }
 
 /// Guarantee 11.

@@ -128,14 +128,14 @@ pub(crate) static MANAGEMENT_PORTS: Array<u32, { MANAGEMENT_INDEXES }> = Array::
 pub(crate) static MANAGEMENT_SOURCES4: LpmTrie<
     Data4,
     ManagementSource,
-    { MANAGEMENT_PREFIXES },
+    { MANAGEMENT_SOURCES },
     SPARSE,
 > = LpmTrie::new();
 #[btf_map]
 pub(crate) static MANAGEMENT_SOURCES6: LpmTrie<
     Data6,
     ManagementSource,
-    { MANAGEMENT_PREFIXES },
+    { MANAGEMENT_SOURCES },
     SPARSE,
 > = LpmTrie::new();
 /// Buckets of essential packets, and records of fragments. Another program does not take them over.

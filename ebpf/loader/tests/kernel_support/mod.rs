@@ -404,6 +404,16 @@ pub fn allow_list(port: u16) -> Vec<ManagementEntry> {
     }]
 }
 
+/// Returns the id of the XDP program on an interface.
+pub fn program_id(interface: &str) -> String {
+    let output = std::process::Command::new("ip")
+        .args(["link", "show", interface])
+        .output();
+    let text = String::from_utf8(output.unwrap().stdout).unwrap();
+    let (_, rest) = text.split_once("prog/xdp id ").unwrap();
+    rest.split_whitespace().next().unwrap().to_owned()
+}
+
 /// Returns a datagram between two hosts of the tests.
 pub fn udp(port: u16) -> Vec<u8> {
     let source: std::net::IpAddr = "198.18.0.1".parse().unwrap();
