@@ -33,7 +33,11 @@ use super::{
 /// rest of a pause after ZooKeeper's return, so the longest one is only a few ticks.
 const ATTEMPT_PAUSES: (Duration, Duration) =
     (Duration::from_millis(100), Duration::from_millis(250));
-/// The same after rejected credentials. Each attempt costs the servers a session.
+/// The number of failed attempts after which an outage counts as long: about half a minute.
+const QUICK_ATTEMPTS: u32 = 120;
+/// The pause in a long outage. A server without quorum logs a stack trace for each attempt.
+const LONG_OUTAGE_PAUSE: Duration = Duration::from_secs(1);
+/// The first and the longest pause after rejected credentials. Each attempt costs the servers a session.
 const REFUSAL_PAUSES: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(60));
 /// The pause before a new session if a server ended the last one.
 const ENDED_PAUSE: Duration = Duration::from_secs(1);
@@ -122,7 +126,12 @@ impl Sessions {
             if failures == 1 && relay.has_answer() {
                 tracing::warn!(%error, "a ZooKeeper server ended the session at once; its log says why");
             }
-            sleep(self.spread(growing(ATTEMPT_PAUSES, failures))).await;
+            let pause = if failures > QUICK_ATTEMPTS {
+                LONG_OUTAGE_PAUSE
+            } else {
+                growing(ATTEMPT_PAUSES, failures)
+            };
+            sleep(self.spread(pause)).await;
         }
     }
 
