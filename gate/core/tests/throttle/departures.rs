@@ -51,6 +51,7 @@ fn goodput_returns_soon_after_the_start_of_an_overload_of_impatient_clients() {
         (2, 0.3, 0.65),
         (3, 0.6, 0.55),
         (4, 0.2, 0.8),
+        (8, 0.05, 0.85),
         (8, 1.0, 0.45),
         (50, 0.4, 0.75),
     ] {
