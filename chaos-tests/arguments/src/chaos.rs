@@ -18,6 +18,7 @@ pub const SCENARIOS: &[&str] = &[
     "slow-network",
     "follower-cut",
     "host-lost",
+    "deaf-holder",
     "one-way",
     "reboot",
     "join",

@@ -14,7 +14,7 @@ pub(crate) const BROKEN: [BrokenRule; 7] = [
     BrokenRule {
         rule: "GrowBeforeShrink",
         story: "budget is given away before its holder has acknowledged giving it back",
-        scenario: "stale-holder",
+        scenario: "deaf-holder",
     },
     BrokenRule {
         rule: "ReuseBeforeWait",

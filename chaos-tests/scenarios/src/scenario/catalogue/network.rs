@@ -1,12 +1,12 @@
 //! Scenarios with faults of hosts and of the network between them.
 
-use super::{BACK_TICKS, UTILISED, flood, isolated, long, on_floor, short};
+use super::{BACK_TICKS, OVERLOAD, UTILISED, flood, isolated, long, on_floor, short};
 use crate::{
     scenario::{
         declared::Declared,
         expect::{Edge, Expect},
         runner::Scenario,
-        testbed::{Needs, RATE, even, ms},
+        testbed::{Needs, RATE, alone, even, ms},
     },
     stage::{Fault, Party, Script, TargetHost},
 };
@@ -80,6 +80,28 @@ pub(super) const SCENARIOS: &[Scenario] = &[
             ],
         )
     }),
+    // Unlike in `stale-holder`, the host's reports go on, so the leader still asks for its budget if the first
+    // unanswered proposal was a mere renewal.
+    long(
+        "deaf-holder",
+        "The host that holds the whole budget stops hearing the leader at the moment at which others need it.",
+        |_| {
+            let hosts = Needs::ORDINARY.hosts;
+            let deaf = Fault::Cut {
+                from: Party::Host(TargetHost::Leader),
+                to: Party::Host(TargetHost::Follower(0)),
+                both: false,
+            };
+            Declared::on(
+                Script::default()
+                    .phase("to one follower", alone(hosts, 0, OVERLOAD), ms(2_700))
+                    .phase("even flood", even(hosts, 2.0 * OVERLOAD), ms(8_800))
+                    .fault(ms(2_700), ms(3_800), deaf)
+                    .leader_last(),
+                vec![UTILISED, Expect::NobodyElseFalls],
+            )
+        },
+    ),
     long(
         "one-way",
         "The leader can send but not receive; then it can receive but not send.",
