@@ -126,12 +126,7 @@ impl Sessions {
             if failures == 1 && relay.has_answer() {
                 tracing::warn!(%error, "a ZooKeeper server ended the session at once; its log says why");
             }
-            let pause = if failures > QUICK_ATTEMPTS {
-                LONG_OUTAGE_PAUSE
-            } else {
-                growing(ATTEMPT_PAUSES, failures)
-            };
-            sleep(self.spread(pause)).await;
+            sleep(self.spread(pause_after(failures))).await;
         }
     }
 
@@ -321,5 +316,30 @@ pub(super) async fn close(link: &watch::Sender<Link>) {
     };
     if timeout(CLOSE_PATIENCE, closed).await.is_err() {
         tracing::warn!("the ZooKeeper session could not be closed; it ends by its timeout");
+    }
+}
+
+/// Returns the pause after this number of failed attempts to get a session.
+fn pause_after(failures: u32) -> Duration {
+    if failures > QUICK_ATTEMPTS {
+        LONG_OUTAGE_PAUSE
+    } else {
+        growing(ATTEMPT_PAUSES, failures)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn attempts_are_quick_for_half_a_minute_and_then_come_once_a_second() {
+        let quick: Vec<_> = (1..1_000)
+            .map(pause_after)
+            .take_while(|pause| pause.as_millis() <= 250)
+            .collect();
+        let seconds = quick.iter().sum::<Duration>().as_secs();
+        assert!((25..35).contains(&seconds), "quick for {seconds} s");
+        assert_eq!(pause_after(u32::MAX), Duration::from_secs(1));
     }
 }
