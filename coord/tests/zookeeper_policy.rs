@@ -7,6 +7,7 @@ use weir_coord::zookeeper::{
     ZooKeeperHandle,
 };
 use weir_coord_core::{
+    member::TakeOver,
     record::{PolicyRecord, StoreOutcome},
     trial::Trial,
 };
@@ -14,7 +15,7 @@ use weir_model::PolicyVersion;
 use weir_testkit::{Fault, Proxy, request};
 use zookeeper_client::Client;
 
-use crate::support::{self, Node, SESSION, observer, open, server, settings, until};
+use crate::support::{self, Node, SESSION, id, observer, open, server, settings, take_over, until};
 
 /// Number of members that a policy has room for.
 const PLACES: u32 = 8;
@@ -113,6 +114,42 @@ async fn only_the_current_leader_publishes() {
             .await
             .is_ok()
     );
+}
+
+/// Begins a term with other voters, and starts the removal of the former ones, which changes the version of `term`.
+async fn change_voters(leader: &mut Node, voter: u128) {
+    let how = TakeOver {
+        voters: Some(vec![id(voter)]),
+        ..take_over(1, 0)
+    };
+    leader.zookeeper.take_over(how).unwrap();
+    let (record, _) = leader.taken_over().await;
+    assert!(!record.former.is_empty());
+    leader.zookeeper.drop_former(record.term).unwrap();
+}
+
+#[tokio::test]
+async fn a_leader_changes_the_policy_while_it_removes_former_voters() {
+    let server = server();
+    let mut leader = leader(&server.connect_string()).await;
+    let zookeeper = leader.zookeeper.clone();
+    for number in 1..=5 {
+        let (fallback, version) = (PolicyVersion(number - 1), PolicyVersion(number));
+        change_voters(&mut leader, 2).await;
+        let published = zookeeper.publish(on_trial("text", fallback)).await;
+        assert_eq!(published, Ok(version));
+        change_voters(&mut leader, 3).await;
+        assert_eq!(zookeeper.activate(version, PLACES).await, Ok(version));
+        change_voters(&mut leader, 4).await;
+        let trial = Trial {
+            version,
+            fallback,
+            left_ms: 1_000,
+        };
+        assert_eq!(zookeeper.note(trial).await, Ok(version));
+        change_voters(&mut leader, 5).await;
+        assert_eq!(zookeeper.confirm(None, None).await, Ok(version));
+    }
 }
 
 #[tokio::test]

@@ -13,6 +13,7 @@ mod daemon_upgrade;
 mod identity;
 mod interfaces;
 mod known;
+mod new_term;
 mod observe;
 mod packet_portion;
 mod privileges;

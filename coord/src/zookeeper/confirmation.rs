@@ -35,9 +35,8 @@ impl Policies {
             None => None,
         };
         let options = CreateMode::Persistent.with_acls(self.acls);
-        let written = access
-            .write(|writer| {
-                writer.add_check_version(path::TERM, leader_term.term_version)?;
+        let written = leader_term
+            .write(&mut access, |writer| {
                 match &record {
                     Some((data, Some(version))) => {
                         writer.add_set_data(path, data, Some(*version))?

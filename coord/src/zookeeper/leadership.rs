@@ -209,6 +209,7 @@ impl Leadership {
         // A conditional write increases the version by one.
         let leader_term = LeaderTerm {
             term: record.term,
+            leader: self.node,
             term_version: version.wrapping_add(1),
         };
         match written {

@@ -64,7 +64,7 @@ async fn report_term(
                 if std::mem::take(&mut refused) {
                     session.outbox.publish(Event::Accepted);
                 }
-                note_version(&session.leader_term, session.live.node, &record, version);
+                note_version(&session.leader_term, &record, version);
                 if last.as_ref() != Some(&(record.clone(), version)) {
                     last = Some((record.clone(), version));
                     session.outbox.publish(Event::Term { record, version });

@@ -319,9 +319,8 @@ impl Policies {
         let origin = Some(&publication.origin).filter(|origin| origin.is_known());
         let origin = origin.map(|origin| (path::origin(version), json(origin)));
         let options = CreateMode::Persistent.with_acls(self.acls);
-        let written = access
-            .write(|writer| {
-                writer.add_check_version(path::TERM, leader_term.term_version)?;
+        let written = leader_term
+            .write(&mut access, |writer| {
                 writer.add_check_version(guard.path(), ANY_VERSION)?;
                 writer.add_set_data(path::POLICY_CURRENT, &data, Some(current_version))?;
                 if let Some((path, data)) = &origin {
@@ -397,9 +396,8 @@ impl Policies {
         let document = path::document(version);
         // After a restore from a backup ZooKeeper may lack the document.
         let lost = self.missing_document(&mut access, version).await?;
-        let written = access
-            .write(|writer| {
-                writer.add_check_version(path::TERM, leader_term.term_version)?;
+        let written = leader_term
+            .write(&mut access, |writer| {
                 writer.add_set_data(path::POLICY_CURRENT, &data, Some(current_version))?;
                 match &lost {
                     Some(text) => {
@@ -461,9 +459,8 @@ impl Policies {
         let running = trial(&mut access).await?;
         let running = running.filter(|(trial, _)| trial.version == noted.version);
         let (_, trial_version) = running.ok_or(PolicyError::NoTrial)?;
-        let written = access
-            .write(|writer| {
-                writer.add_check_version(path::TERM, leader_term.term_version)?;
+        let written = leader_term
+            .write(&mut access, |writer| {
                 writer.add_set_data(path::POLICY_TRIAL, &json(noted), Some(trial_version))
             })
             .await;
@@ -485,9 +482,8 @@ impl Policies {
     ) -> Result<PolicyVersion, PolicyError> {
         let prefix = format!("{}/{}", path::POLICY, path::DOCUMENT);
         let options = CreateMode::PersistentSequential.with_acls(self.acls);
-        let created = access
-            .write(|writer| {
-                writer.add_check_version(path::TERM, leader_term.term_version)?;
+        let created = leader_term
+            .write(access, |writer| {
                 writer.add_check_version(guard.path(), ANY_VERSION)?;
                 writer.add_create(&prefix, document.as_bytes(), &options)
             })

@@ -56,9 +56,8 @@ impl Policies {
                 return Ok(());
             }
             tracing::warn!(%above, next, "ZooKeeper would reuse the number of a policy; skipping numbers");
-            let written = access
-                .write(|writer| {
-                    writer.add_check_version(path::TERM, leader_term.term_version)?;
+            let written = leader_term
+                .write(&mut access, |writer| {
                     writer.add_check_version(guard.path(), ANY_VERSION)?;
                     add_skips(writer, missing, &options)
                 })

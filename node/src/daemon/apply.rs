@@ -28,7 +28,8 @@ use crate::{
     rpc::{
         Reply, author,
         versions::{
-            change_to_proto, lines, lost_state, policy_status, rollout_warning, trial_time,
+            change_to_proto, failed_change, lines, lost_state, policy_status, rollout_warning,
+            trial_time,
         },
     },
 };
@@ -215,29 +216,32 @@ impl Daemon {
                 let _ = reply_to.send(Reply::Refused(status));
                 return;
             }
-            let published = match zookeeper.publish(publication).await {
+            let answer = match zookeeper.publish(publication).await {
                 Ok(version) => {
                     trace.record("weir.policy.version", version.0);
-                    wait_until_active(&zookeeper, version)
-                        .await
-                        .map(|()| version)
+                    match wait_until_active(&zookeeper, version).await {
+                        Ok(()) => Reply::Complete(v1::ApplyReply {
+                            version: version.0,
+                            ..reply
+                        }),
+                        Err(status) => Reply::Refused(status),
+                    }
                 }
-                Err(error) => Err(policy_status(&error)),
+                Err(error) => failed_change(&error),
             };
-            match &published {
-                Ok(_) => trace.record("otel.status_code", "OK"),
-                Err(status) => trace
+            let failure = match &answer {
+                Reply::Complete(_) => None,
+                Reply::Refused(status) => Some(status.message()),
+                _ => Some("the term has ended"),
+            };
+            match failure {
+                None => trace.record("otel.status_code", "OK"),
+                Some(message) => trace
                     .record("otel.status_code", "ERROR")
-                    .record("otel.status_description", status.message()),
+                    .record("otel.status_description", message),
             };
             drop(trace);
-            let _ = reply_to.send(match published {
-                Ok(version) => Reply::Complete(v1::ApplyReply {
-                    version: version.0,
-                    ..reply
-                }),
-                Err(status) => Reply::Refused(status),
-            });
+            let _ = reply_to.send(answer);
         });
     }
 }

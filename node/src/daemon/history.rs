@@ -17,7 +17,7 @@ use super::{
 };
 use crate::rpc::{
     Reply, author,
-    versions::{check_rollback, entry_to_proto, lines, policy_status},
+    versions::{check_rollback, entry_to_proto, failed_change, lines, policy_status},
 };
 
 type ReplySender<T> = oneshot::Sender<Reply<T>>;
@@ -49,7 +49,7 @@ impl Daemon {
             let by = request.author.and_then(author::from_proto);
             let _ = reply_to.send(match zookeeper.confirm(version, by).await {
                 Ok(PolicyVersion(version)) => Reply::Complete(v1::ConfirmReply { version }),
-                Err(error) => Reply::Refused(policy_status(&error)),
+                Err(error) => failed_change(&error),
             });
         });
     }
@@ -79,10 +79,7 @@ impl Daemon {
         self.packet_portion.spawn_change(async move {
             let rolled_back =
                 roll_back(&zookeeper, (&in_force, &readers), request, is_on_trial).await;
-            let _ = reply_to.send(match rolled_back {
-                Ok(reply) => Reply::Complete(reply),
-                Err(status) => Reply::Refused(status),
-            });
+            let _ = reply_to.send(rolled_back.unwrap_or_else(Reply::Refused));
         });
     }
 
@@ -169,7 +166,7 @@ async fn roll_back(
     (before, readers): (&Policy, &[LiveNode]),
     request: v1::RollbackRequest,
     is_on_trial: bool,
-) -> Result<v1::ApplyReply, Status> {
+) -> Result<Reply<v1::ApplyReply>, Status> {
     let current = zookeeper
         .in_force()
         .await
@@ -217,12 +214,14 @@ async fn roll_back(
         origin: author::origin(request.author, Some(target)),
         ..Publication::new(with_running_arms(&document, &records), current.version)
     };
-    let published = zookeeper.publish(publication).await;
-    let version = published.map_err(|error| policy_status(&error))?;
+    let version = match zookeeper.publish(publication).await {
+        Ok(version) => version,
+        Err(error) => return Ok(failed_change(&error)),
+    };
     wait_until_active(zookeeper, version).await?;
-    Ok(v1::ApplyReply {
+    Ok(Reply::Complete(v1::ApplyReply {
         version: version.0,
         changes: change_list(before, &policy),
         warnings: Vec::new(),
-    })
+    }))
 }

@@ -7,7 +7,7 @@ use weir_coord::zookeeper::{PolicyEntry, PolicyError};
 use weir_model::{Limit, LimitId, Policy, change::Change, experiment::Record};
 use weir_proto::admin::v1;
 
-use super::author;
+use super::{Reply, author};
 
 /// Shortest and longest time for a trial.
 const TRIAL_TIMES: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(86_400);
@@ -40,6 +40,14 @@ pub(crate) fn policy_status(error: &PolicyError) -> Status {
         | PolicyError::Busy(_)
         | PolicyError::Refused(_)
         | PolicyError::Unknown(_) => Status::unavailable(message),
+    }
+}
+
+/// Returns the reply to a change that the store has not made. If only its term has ended, it waits for the next leader.
+pub(crate) fn failed_change<T>(error: &PolicyError) -> Reply<T> {
+    match error {
+        PolicyError::NotLeader => Reply::NoLeader,
+        error => Reply::Refused(policy_status(error)),
     }
 }
 

@@ -11,7 +11,7 @@ use weir_model::{
     PolicyVersion,
     experiment::{ExperimentId, FLAGS_LEVEL, Phase, Record, USERS_LEVEL},
 };
-use zookeeper_client::Client;
+use zookeeper_client::{Client, MultiWriter};
 
 use super::{
     changes::{Changes, Part},
@@ -20,6 +20,7 @@ use super::{
     revision::Revision,
     store::{MAX_ATTEMPTS, RequestsStore, contended, if_present},
 };
+use crate::zookeeper::leader_term::LeaderTerm;
 use crate::zookeeper::link::parse;
 use crate::zookeeper::path::{self, EXPERIMENTS};
 use crate::zookeeper::policy::{self, NO_LIMITS, PolicyError, RECORD_BYTES_MAX, json, unread};
@@ -182,7 +183,7 @@ impl RequestsStore {
             id,
             |phase| phase == from,
             |record| record.phase = to,
-            Some(term.term_version),
+            Some(term),
         )
         .await
     }
@@ -198,7 +199,7 @@ impl RequestsStore {
             id,
             Phase::is_live,
             |record| record.stopped = arms.to_vec(),
-            Some(term.term_version),
+            Some(term),
         )
         .await
     }
@@ -224,7 +225,7 @@ impl RequestsStore {
         id: ExperimentId,
         check: impl Fn(Phase) -> bool,
         change: impl Fn(&mut Record),
-        term_version: Option<i32>,
+        term: Option<LeaderTerm>,
     ) -> Result<bool, PolicyError> {
         for _ in 0..MAX_ATTEMPTS {
             let mut all = self.experiments().await?;
@@ -236,7 +237,7 @@ impl RequestsStore {
             change(record);
             let phase = record.phase;
             let experiment = record.experiment.name.clone();
-            if self.write_experiments(&all, term_version, None).await? {
+            if self.write_experiments(&all, term, None).await? {
                 if phase != before {
                     tracing::info!(experiment, ?phase, "experiment changed its phase");
                 }
@@ -251,20 +252,18 @@ impl RequestsStore {
     pub(in crate::zookeeper) async fn write_experiments(
         &self,
         all: &Experiments,
-        term_version: Option<i32>,
+        term: Option<LeaderTerm>,
         recovered_from_ms: Option<i64>,
     ) -> Result<bool, PolicyError> {
         let data = encoded(all, recovered_from_ms);
-        self.write(|writer| {
-            if let Some(version) = term_version {
-                writer.add_check_version(path::TERM, version)?;
-            }
-            match all.znode {
-                Some(_) => writer.add_set_data(EXPERIMENTS, &data, all.znode),
-                None => writer.add_create(EXPERIMENTS, &data, &self.persistent()),
-            }
-        })
-        .await
+        let store = |writer: &mut MultiWriter<'_>| match all.znode {
+            Some(_) => writer.add_set_data(EXPERIMENTS, &data, all.znode),
+            None => writer.add_create(EXPERIMENTS, &data, &self.persistent()),
+        };
+        match term {
+            Some(term) => self.write_in(term, store).await,
+            None => self.write(store).await,
+        }
     }
 
     /// Keeps `records` equal to ZooKeeper's, until the shell ends.

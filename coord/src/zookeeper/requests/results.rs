@@ -69,8 +69,7 @@ impl RequestsStore {
             ))
         };
         let (directory, stored) = self.access().read(read).await.map_err(unread)?;
-        let written = self.write(|writer| {
-            writer.add_check_version(path::TERM, own.term_version)?;
+        let written = self.write_in(own, |writer| {
             if directory.is_none() {
                 writer.add_create(EXPERIMENT_RESULTS, &[], &self.persistent())?;
             }

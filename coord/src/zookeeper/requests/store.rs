@@ -93,14 +93,16 @@ impl RequestsStore {
         &self,
         operations: impl FnOnce(&mut MultiWriter<'_>) -> Result<(), Error>,
     ) -> Result<bool, PolicyError> {
-        match self.access().write(operations).await {
-            Ok(_) => Ok(true),
-            Err(Failure::Refused { reason, .. }) => match reason {
-                Error::BadVersion | Error::NodeExists | Error::NoNode => Ok(false),
-                reason => Err(PolicyError::Refused(explain(&reason))),
-            },
-            Err(Failure::Unknown(error)) => Err(PolicyError::Unknown(error.to_string())),
-        }
+        is_applied(self.access().write(operations).await)
+    }
+
+    /// Sends a transaction in a term of this node. Returns false also if that has ended.
+    pub(super) async fn write_in(
+        &self,
+        term: LeaderTerm,
+        operations: impl Fn(&mut MultiWriter<'_>) -> Result<(), Error>,
+    ) -> Result<bool, PolicyError> {
+        is_applied(term.write(&mut self.access(), operations).await)
     }
 
     pub(in crate::zookeeper) fn access(&self) -> Access {
@@ -132,6 +134,17 @@ impl RequestsStore {
 
     pub(in crate::zookeeper) fn persistent(&self) -> CreateOptions<'static> {
         CreateMode::Persistent.with_acls(self.acls)
+    }
+}
+
+fn is_applied<T>(written: Result<T, Failure>) -> Result<bool, PolicyError> {
+    match written {
+        Ok(_) => Ok(true),
+        Err(Failure::Refused { reason, .. }) => match reason {
+            Error::BadVersion | Error::NodeExists | Error::NoNode => Ok(false),
+            reason => Err(PolicyError::Refused(explain(&reason))),
+        },
+        Err(Failure::Unknown(error)) => Err(PolicyError::Unknown(error.to_string())),
     }
 }
 
