@@ -38,5 +38,7 @@ fn a_change_goes_on_in_the_next_term() {
     Ran::of(&mut node.weir(&apply)).expect(0, &["revision 1"]);
     fs::write(&file, format!("{limit}rate = '20k packets/s'")).unwrap();
     across_terms(&node, &znodes, &apply).expect(0, &["revision 2"]);
-    across_terms(&node, &znodes, &["rollback"]).expect(0, &["revision 3"]);
+    across_terms(&node, &znodes, &["rollback", "1"]).expect(0, &["revision 3"]);
+    // The next leader may have another revision before the active one.
+    across_terms(&node, &znodes, &["rollback"]).fails_with("try again");
 }

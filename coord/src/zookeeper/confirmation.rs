@@ -8,7 +8,7 @@ use super::{
     origin::{Author, Origin},
     outcome::Failure,
     path,
-    policy::{Policies, PolicyError, json, trial, unread},
+    policy::{Policies, PolicyError, json, refused, trial, unread},
 };
 
 impl Policies {
@@ -52,7 +52,7 @@ impl Policies {
                 tracing::info!(version = %trial.version, "policy confirmed");
                 Ok(trial.version)
             }
-            Err(Failure::Refused { index: 0, .. }) => Err(PolicyError::NotLeader),
+            Err(Failure::Refused { index: 0, reason }) => Err(refused(0, &reason)),
             // The remaining time was stored meanwhile, or the trial is over. The caller may read
             // again.
             Err(Failure::Refused { reason, .. }) => Err(PolicyError::Unknown(reason.to_string())),

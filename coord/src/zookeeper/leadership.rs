@@ -1,7 +1,7 @@
 //! Take-overs, and writes under the new term, one at a time.
 //!
 //! A request may reach the server long after its sender gave up. So each write carries its own
-//! condition: `term` must have the version that this node's take-over wrote.
+//! condition: `term` must have the version that this node wrote last in its term.
 
 use std::time::Duration;
 

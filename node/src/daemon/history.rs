@@ -216,7 +216,9 @@ async fn roll_back(
     };
     let version = match zookeeper.publish(publication).await {
         Ok(version) => version,
-        Err(error) => return Ok(failed_change(&error)),
+        Err(error) if request.version.is_some() => return Ok(failed_change(&error)),
+        // The next leader may have ended a trial, so that a repetition would restore the version on trial.
+        Err(error) => return Err(policy_status(&error)),
     };
     wait_until_active(zookeeper, version).await?;
     Ok(Reply::Complete(v1::ApplyReply {

@@ -126,7 +126,7 @@ pub enum Reply<T> {
     LocalOnly(T, Leader),
     /// No data: only the leader at this address can answer.
     NotLeader(Leader),
-    /// No data: only a leader can answer, and there is none.
+    /// No data: only a leader can answer, and there is none, or its term ended before the change.
     NoLeader,
     /// The request was refused.
     Refused(tonic::Status),

@@ -99,10 +99,12 @@ impl AdminService {
         &self,
         daemon_request: impl Fn(oneshot::Sender<Reply<T>>) -> DaemonRequest,
         is_forwarded: bool,
-        by: Instant,
     ) -> Result<ReplySource<T>, Status> {
+        let mut reply = self.ask(&daemon_request).await?;
+        // The first reply may be late, if a term has ended during the change.
+        let by = Instant::now() + LEADER_WAIT_TIMEOUT;
         loop {
-            let missing = match self.ask(&daemon_request).await? {
+            let missing = match reply {
                 Reply::Complete(reply) => return Ok(ReplySource::Local(reply)),
                 Reply::LocalOnly(reply, leader) => return Ok(ReplySource::Merged(reply, leader)),
                 Reply::Refused(status) => return Err(status),
@@ -120,6 +122,7 @@ impl AdminService {
                 return Err(missing);
             }
             sleep(LEADER_POLL_PERIOD).await;
+            reply = self.ask(&daemon_request).await?;
         }
     }
 
@@ -136,11 +139,7 @@ impl AdminService {
         let daemon_request = |reply_to| daemon_request(message.clone(), reply_to);
         let start = Instant::now();
         let (own, leader) = loop {
-            let by = Instant::now() + LEADER_WAIT_TIMEOUT;
-            let forwarded = match self
-                .find_reply_source(daemon_request, is_forwarded, by)
-                .await?
-            {
+            let forwarded = match self.find_reply_source(daemon_request, is_forwarded).await? {
                 ReplySource::Local(reply) => return Ok(Response::new(reply)),
                 ReplySource::Leader(leader) => {
                     forward(leader, forwarded_request(message.clone())).await
@@ -458,6 +457,7 @@ mod tests {
         daemon.await.expect("it has answered");
     }
 
+    /// The first reply is late, as that to a change whose term has ended.
     #[tokio::test]
     async fn requests_wait_for_a_leader() {
         let (request_sender, mut requests) = tokio::sync::mpsc::channel(1);
@@ -466,6 +466,9 @@ mod tests {
             let mut asked = 0;
             while let Some(DaemonRequest::Apply(_, reply_to)) = requests.recv().await {
                 asked += 1;
+                if asked == 1 {
+                    sleep(LEADER_WAIT_TIMEOUT).await;
+                }
                 let _ = reply_to.send(if asked < 3 {
                     Reply::NoLeader
                 } else {
