@@ -60,9 +60,12 @@ impl LeaderTerm {
 
     /// Returns true for a later record of this term.
     fn is_continued_by(self, record: &TermRecord, version: i32) -> bool {
-        record.term == self.term
-            && record.leader == Some(self.leader)
-            && version.wrapping_sub(self.term_version) > 0
+        self.is_named_in(record) && version.wrapping_sub(self.term_version) > 0
+    }
+
+    /// Returns true if a record has this term and its leader.
+    pub(super) fn is_named_in(self, record: &TermRecord) -> bool {
+        record.term == self.term && record.leader == Some(self.leader)
     }
 }
 

@@ -353,7 +353,7 @@ impl Leadership {
         let Ok((mut record, version)) = self.read_term(&mut access).await else {
             return;
         };
-        if record.term != term || record.leader != Some(self.node) {
+        if !leader_term.is_named_in(&record) {
             return;
         }
         if record.former.is_empty() {
@@ -379,7 +379,7 @@ impl Leadership {
     /// Reads `term` again after a write of its voters with an unknown outcome.
     async fn reread_leader_term(&self, access: &mut Access, leader_term: LeaderTerm) {
         if let Ok((record, term_version)) = self.read_term(access).await {
-            let is_own = record.term == leader_term.term && record.leader == Some(self.node);
+            let is_own = leader_term.is_named_in(&record);
             let leader_term = is_own.then_some(LeaderTerm {
                 term_version,
                 ..leader_term

@@ -191,7 +191,7 @@ impl Admissions {
             Err(Failure::Refused {
                 index: 0,
                 reason: Error::BadVersion | Error::NoNode,
-            }) => self.fenced(&mut access, leader_term.term).await,
+            }) => Self::fenced(&mut access, leader_term).await,
             Err(Failure::Refused { reason, .. }) => {
                 self.not_changed(node, explain(&reason));
                 StoreOutcome::Unknown
@@ -218,12 +218,10 @@ impl Admissions {
 
     /// Returns `Fenced` if another node leads, and `Unknown` if only the version of `term` has
     /// changed.
-    async fn fenced(&self, access: &mut Access, term: Term) -> StoreOutcome {
+    async fn fenced(access: &mut Access, leader_term: LeaderTerm) -> StoreOutcome {
         match stored(access, path::TERM).await {
             Ok(Some((data, _))) => match parse::<TermRecord>(&data) {
-                Ok(found) if found.term == term && found.leader == Some(self.node) => {
-                    StoreOutcome::Unknown
-                }
+                Ok(found) if leader_term.is_named_in(&found) => StoreOutcome::Unknown,
                 _ => StoreOutcome::Fenced,
             },
             Ok(None) => StoreOutcome::Fenced,
