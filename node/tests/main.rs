@@ -15,6 +15,7 @@ mod interfaces;
 mod known;
 mod new_term;
 mod observe;
+mod oldest_release;
 mod packet_portion;
 mod privileges;
 mod registry;

@@ -46,6 +46,11 @@ pub enum Notice {
     Identity(FleetId),
     /// The saved state belongs to another fleet, and has to be set aside.
     Stranger,
+    /// Daemons of too old a release run in the fleet, so this one has to exit.
+    OldMembers {
+        /// A sentence that names them, with the remedy.
+        problem: String,
+    },
     /// A policy is active.
     Policy {
         /// Its version.
@@ -352,6 +357,7 @@ impl Fleet {
             }
             Event::Identity(id) => return Some(Notice::Identity(id)),
             Event::Stranger => return Some(Notice::Stranger),
+            Event::OldMembers { problem } => return Some(Notice::OldMembers { problem }),
             Event::Notes(notes) => self.notes = notes,
             Event::Live(live) => member.set_live(live),
             Event::Policy { version, document } => {

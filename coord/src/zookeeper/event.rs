@@ -43,6 +43,11 @@ pub enum Event {
     /// This host's saved state belongs to another fleet, and has to be set aside. The shell does nothing more. Kind:
     /// identity.
     Stranger,
+    /// Daemons of too old a release were registered before this one. The shell does nothing more. Kind: identity.
+    OldMembers {
+        /// A sentence that names them, with the remedy.
+        problem: String,
+    },
     /// The content of `notes`. Kind: notes.
     Notes(Notes),
     /// The content of `term`. Kind: term.
@@ -246,7 +251,7 @@ impl Event {
             Self::Unreachable { .. } => Kind::Reach,
             Self::Refused(_) | Self::Accepted => Kind::Refusal,
             Self::Registered { .. } => Kind::Registration,
-            Self::Identity(_) | Self::Stranger => Kind::Identity,
+            Self::Identity(_) | Self::Stranger | Self::OldMembers { .. } => Kind::Identity,
             Self::Notes(_) => Kind::Notes,
             Self::Term { .. } => Kind::Term,
             Self::Members(_) => Kind::Members,

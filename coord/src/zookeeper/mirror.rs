@@ -184,7 +184,7 @@ pub(super) async fn live(mut session: Session) -> Infallible {
 
 /// Returns the records below a directory, its child version, and a watch on its children. Malformed
 /// records are left out with a warning.
-async fn children<T: DeserializeOwned>(
+pub(super) async fn children<T: DeserializeOwned>(
     session: &Session,
     directory: &str,
 ) -> Result<(i32, Vec<(T, Stat)>, OneshotWatcher), Error> {

@@ -37,6 +37,7 @@ pub(crate) mod lock_znodes;
 mod mailbox;
 mod mirror;
 mod notes;
+mod oldest_release;
 mod origin;
 mod outcome;
 mod overrides;
@@ -78,6 +79,7 @@ pub use fences::{MAX_SAVED_FENCE, keep_fences_growing};
 pub use lock::{Guard, LockError, LockName};
 pub use mailbox::{ANSWERS_MAX, Events};
 pub use notes::Notes;
+pub use oldest_release::{OLDEST_RELEASE, old_members, problem_of_old_hosts};
 pub use origin::{AUTHOR_BYTES_MAX, Author, AuthorError, Origin};
 pub use path::IDENTITY as IDENTITY_PATH;
 pub use plain_session::PlainSession;
@@ -202,6 +204,7 @@ pub fn spawn_at_home(
         live,
         home,
         is_admitted: watch::Sender::new(false),
+        has_checked_releases: false.into(),
         outbox: outbox.clone(),
         link: Arc::clone(&link),
         candidacy,

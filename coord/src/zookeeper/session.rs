@@ -1,6 +1,13 @@
 //! ZooKeeper sessions: each one is replaced when it ends.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{
+    convert::Infallible,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use tokio::{
     sync::{Notify, watch},
@@ -20,7 +27,7 @@ use super::{
     leader_term::LeaderTerm,
     link::Link,
     mailbox::Outbox,
-    mirror, notes,
+    mirror, notes, oldest_release,
     outcome::{FailureLog, is_definite_no},
     registration,
     relay::Relay,
@@ -52,6 +59,8 @@ pub(super) struct Sessions {
     pub(super) home: watch::Receiver<Option<Home>>,
     /// True while other tasks may use the session: they must not reach another fleet.
     pub(super) is_admitted: watch::Sender<bool>,
+    /// True once the fleet was found without older daemons. One that registers later must not end this one.
+    pub(super) has_checked_releases: AtomicBool,
     pub(super) outbox: Outbox,
     pub(super) link: Arc<watch::Sender<Link>>,
     pub(super) candidacy: watch::Sender<Option<String>>,
@@ -203,6 +212,10 @@ impl Sessions {
     ) -> Infallible {
         loop {
             self.ensure_fleet(&top, &mut session).await;
+            if !self.has_checked_releases.load(Relaxed) {
+                oldest_release::check(&mut session).await;
+                self.has_checked_releases.store(true, Relaxed);
+            }
             tokio::select! {
                 () = layout::vanished(session.clone()) => {}
                 () = self.stay_at_home(session.clone(), last_policy) => {}

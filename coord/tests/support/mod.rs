@@ -52,7 +52,7 @@ pub fn live(number: u128) -> LiveRecord {
         node: id(number),
         name: format!("edge-{number}"),
         address: address(number),
-        version: "0.1.0".to_owned(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
         weight: 1,
         boot_id: "f3d9".to_owned(),
         reads: 0,

@@ -26,6 +26,7 @@ pub(super) fn of_fleet(
         is_outside(status).then(|| "this host is no member of the fleet: it is still joining, or was removed and joins again when weir-node restarts".to_owned()),
         (!status.waiting.is_empty()).then(|| full_roster(status)),
         of_gates,
+        (!status.old_programs.is_empty()).then(|| status.old_programs.clone()),
     ];
     let problems = problems.into_iter().flatten();
     problems

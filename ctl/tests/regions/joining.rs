@@ -2,13 +2,9 @@
 
 use std::{io, net::TcpStream};
 
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::Builder;
 use tonic::transport::Endpoint;
-use weir_model::world::WORLD_LEVEL;
-use weir_proto::{
-    admin::v1::{StatusRequest, admin_client::AdminClient},
-    gate::v1::{FollowExperimentsRequest, experiment_feed_client::ExperimentFeedClient},
-};
+use weir_proto::admin::v1::{StatusRequest, admin_client::AdminClient};
 use weir_testkit::{DEADLINE, Gate, World, http, wait_until};
 use weir_tls::{Credentials, Expected, Security, TlsFiles, connect_over};
 
@@ -32,48 +28,12 @@ fn a_fleet_with_other_data_and_gates_becomes_a_region() {
         world.apply(region, REQUESTS, &[]).text();
     }
     world.apply("us", &file, &[]).text();
-    an_old_gate_for_envoy_prevents_the_join(&world, &file);
     the_replaced_records_are_listed(&world, &file);
     world.apply("eu", &file, &["--force"]).text();
     world.apply("ap", &file, &[]).text();
     world.wait_until_settled();
-    an_old_gate_that_starts_later_is_named(&world);
     resets_need_only_the_regions_with_counters(&mut world);
     a_link_survives_a_stall_that_ends_other_connections(&world);
-}
-
-/// Acts as an old gate for Envoy in `eu`, until the result is dropped.
-fn old_gate(world: &World) -> impl Sized {
-    let runtime = Runtime::new().unwrap();
-    let feed = runtime.block_on(async {
-        let socket = format!("unix:{}", world.node("eu").path("gate.sock").display());
-        let channel = Endpoint::from_shared(socket).unwrap().connect().await;
-        let request = FollowExperimentsRequest {
-            reads: WORLD_LEVEL - 1,
-        };
-        ExperimentFeedClient::new(channel.unwrap())
-            .follow(request)
-            .await
-            .unwrap()
-    });
-    (feed, runtime)
-}
-
-fn an_old_gate_for_envoy_prevents_the_join(world: &World, file: &str) {
-    let old_gate = old_gate(world);
-    let join = || world.apply("eu", file, &["--dry-run"]);
-    wait_until("the gate is named", || {
-        join().errors.contains("the gate on eu-1 cannot")
-    });
-    drop(old_gate);
-    wait_until("the fleet may join", || join().code == Some(0));
-}
-
-fn an_old_gate_that_starts_later_is_named(world: &World) {
-    let old_gate = old_gate(world);
-    world.wait_for_status("us", "the gate on eu-1 is too old for regions");
-    drop(old_gate);
-    world.wait_for_good_status("us");
 }
 
 fn the_replaced_records_are_listed(world: &World, file: &str) {

@@ -3,9 +3,6 @@
 use std::fs;
 
 use serde_json::json;
-use tokio::runtime::Runtime;
-use tonic::transport::Endpoint;
-use weir_proto::gate::v1::{FeedRequest, feed_client::FeedClient};
 use weir_testkit::{Gate, Node, Options, Ran, Znodes, ZooKeeperServer, wait_until};
 
 use super::{
@@ -249,34 +246,4 @@ fn concurrent_commands_lose_no_override_of_a_file() {
             .len(),
         8
     );
-}
-
-#[test]
-fn an_old_gate_beside_a_new_node_is_named() {
-    let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
-    let [first, second] = Node::fleet(&zookeeper.connect_string());
-    with_file(&first, "apply -", &file()).text();
-    let runtime = Runtime::new().unwrap();
-    let old_gate = runtime.block_on(async {
-        let socket = format!("unix:{}", second.path("gate.sock").display());
-        let channel = Endpoint::from_shared(socket)
-            .unwrap()
-            .connect()
-            .await
-            .unwrap();
-        FeedClient::new(channel)
-            .follow(FeedRequest::default())
-            .await
-            .unwrap()
-    });
-    let suspend = || weir(&first, "customer set partners/acme --suspend");
-    wait_until("the override is refused", || {
-        suspend().errors.contains("cannot apply overrides")
-    });
-    let newer = file().replace("per = 'customer'", "per = 'plan'");
-    with_file(&first, "apply -", &newer).fails_with("the gate on ");
-    with_file(&first, "apply -", &file().replace("gold", "silver")).text();
-
-    drop(old_gate);
-    wait_until("the override is accepted", || suspend().code == Some(0));
 }

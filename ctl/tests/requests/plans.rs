@@ -9,10 +9,7 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 use weir_model::requests::Override;
-use weir_proto::{
-    admin::v1::{SetOverridesRequest, requests_client::RequestsClient},
-    gate::v1::{FeedRequest, feed_client::FeedClient},
-};
+use weir_proto::admin::v1::{SetOverridesRequest, requests_client::RequestsClient};
 use weir_testkit::{Node, Options, Znodes, ZooKeeperServer, wait_until};
 
 use super::{
@@ -159,26 +156,6 @@ fn a_gate_alone_tells_a_billing_system_that_it_has_no_fleet() {
     );
 }
 
-/// Returns the lines of all overrides that a node sends to a gate of a level.
-fn overrides_for_level(node: &Node, reads: u32) -> String {
-    let runtime = Runtime::new().unwrap();
-    let mut client = FeedClient::new(channel(&runtime, &node.path("gate.sock")));
-    let request = FeedRequest {
-        reads,
-        ..FeedRequest::default()
-    };
-    let mut updates = runtime
-        .block_on(client.follow(request))
-        .unwrap()
-        .into_inner();
-    let update = runtime.block_on(updates.message()).unwrap().unwrap();
-    update
-        .override_shards
-        .into_iter()
-        .map(|shard| shard.lines)
-        .collect()
-}
-
 #[test]
 fn the_start_of_a_month_reaches_only_hosts_that_read_it() {
     let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
@@ -217,11 +194,6 @@ fn the_start_of_a_month_reaches_only_hosts_that_read_it() {
     let restored = lone_node(&zookeeper, "/restored");
     with_file(&restored, "restore -", &backup).text();
     weir(&restored, "customer list").expect(0, &["months from day 17"]);
-    let lines = overrides_for_level(&restored, Override::EXTENDED_LEVEL - 1);
-    assert!(
-        lines.contains("suspended") && !lines.contains("month"),
-        "{lines}"
-    );
 
     let has_first_format = || {
         znodes

@@ -46,7 +46,7 @@ use weir_coord::{
     fleet::{Fleet, Notice},
     grpc::Inbound,
     registry::Discovered,
-    zookeeper::{Event, Events},
+    zookeeper::{Event, Events, old_members, problem_of_old_hosts},
 };
 use weir_coord_core::{member::HostUpdate, trial::Countdown};
 use weir_model::{
@@ -69,7 +69,7 @@ use crate::{
     experiments::Follower,
     home::SavedHome,
     judging::{Judging, PendingTallies},
-    requests::LocalCopy,
+    requests::{LocalCopy, OldGates},
     rpc::{DaemonRequest, Leader, Reply},
     serve::gate::Leases,
     world::World,
@@ -100,6 +100,8 @@ pub struct Daemon {
     /// `None` on a host alone.
     gates: Option<Leases>,
     /// `None` on a host alone.
+    old_gates: Option<OldGates>,
+    /// `None` on a host alone.
     experiments: Option<Follower>,
     packet_portion: PacketPortion,
     clock: HostClock,
@@ -120,8 +122,8 @@ pub struct Daemon {
     health: OwnHealth,
     /// `None` on a host alone.
     belonging: Option<Belonging>,
-    /// True once ZooKeeper has turned out to have another fleet.
-    is_stranger: bool,
+    /// The reason to end at once, if the state of ZooKeeper has given one.
+    exclusion: Option<End>,
     /// The requests of operators that wait for the roster.
     roster_changes: Vec<RosterChange>,
 }
@@ -133,13 +135,15 @@ struct Belonging {
     bans: Bans,
 }
 
-/// The reason why a daemon has ended without an error.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The reason why a daemon has ended while its interfaces were in order.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum End {
     /// It was asked to stop.
     Stopped,
     /// Its saved state belongs to another fleet, and has to be set aside.
     Stranger,
+    /// It has not joined, since daemons of too old a release run. The text names them.
+    OldMembers(String),
 }
 
 /// The sources of events.
@@ -182,13 +186,14 @@ impl Daemon {
             bans: BanWriter::new(bans, enforcement.dataplane_mut()),
             health: OwnHealth::new(&node_info.address),
             belonging: None,
-            is_stranger: false,
+            exclusion: None,
             roster_changes: Vec::new(),
             node_info,
             enforcement,
             coordination,
             attachments,
             gates: None,
+            old_gates: None,
             experiments: None,
             packet_portion: PacketPortion::default(),
             clock: HostClock::default(),
@@ -213,8 +218,9 @@ impl Daemon {
     }
 
     /// Reports the gates of this host from now on, and passes their leases on.
-    pub fn set_gates(&mut self, gates: Leases) {
+    pub(crate) fn set_gates(&mut self, gates: Leases, old_gates: OldGates) {
         self.gates = Some(gates);
+        self.old_gates = Some(old_gates);
     }
 
     /// Keeps the arms in the limits equal to the fleet's experiments from now on, whenever this node leads.
@@ -324,17 +330,14 @@ impl Daemon {
                 () = sleep(CLOCK_CHECK_PERIOD) => DaemonEvent::ClockCheck,
             };
             self.handle(event)?;
-            if self.is_stranger {
+            if self.exclusion.is_some() {
                 break;
             }
         }
         self.save_memory();
         self.enforcement.stop_sampling();
-        Ok(if self.is_stranger && !is_stopping {
-            End::Stranger
-        } else {
-            End::Stopped
-        })
+        let exclusion = self.exclusion.take().filter(|_| !is_stopping);
+        Ok(exclusion.unwrap_or(End::Stopped))
     }
 
     fn handle(&mut self, event: DaemonEvent) -> Result<(), AttachmentError> {
@@ -392,6 +395,14 @@ impl Daemon {
         self.bans
             .follow_policy(&mut self.enforcement, &self.node_info.management);
         Ok(())
+    }
+
+    /// Describes the daemons of the fleet, and the gate of this host, that are too old to run beside this daemon.
+    fn old_programs(&self) -> Option<String> {
+        let live = self.coordination.fleet()?.live();
+        let has_old_gate = self.old_gates.as_ref().is_some_and(OldGates::is_refusing);
+        let gate = has_old_gate.then(|| format!("{} (its gate)", self.node_info.name));
+        problem_of_old_hosts(old_members(live.iter().map(|live| &live.record)).chain(gate))
     }
 
     /// Records that ZooKeeper still has this host's fleet, if it is registered there.
@@ -514,7 +525,8 @@ impl Daemon {
                 }
                 self.update_home();
             }
-            Notice::Stranger => self.is_stranger = true,
+            Notice::Stranger => self.exclusion = Some(End::Stranger),
+            Notice::OldMembers { problem } => self.exclusion = Some(End::OldMembers(problem)),
             Notice::Policy { version, document } => {
                 info!(%version, "the fleet has activated another policy");
                 if let Some(active) = self.enforcement.parse(version, &document) {
@@ -590,6 +602,7 @@ impl Daemon {
                     interfaces: self.interfaces(),
                     interface_problems: self.attachments.problems(),
                     rejected_files: health::rejected_files(),
+                    old_programs: self.old_programs().unwrap_or_default(),
                     ..self.view().status()
                 };
                 let _ = reply_to.send(self.with_leader(status));

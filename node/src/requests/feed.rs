@@ -62,6 +62,7 @@ impl Feed for FeedService {
             reads,
             confirms_bans,
         } = request.into_inner();
+        self.old_gates.admit(reads)?;
         let bans = wants_bans.then(|| self.bans.clone());
         let bans = BanFeed::open(bans, confirms_bans);
         let feed = async move {

@@ -41,6 +41,7 @@ impl MergeLocal for v1::StatusReply {
             fleet_id: own.fleet_id,
             is_cut_off: own.is_cut_off,
             rejected_files: own.rejected_files,
+            old_programs: own.old_programs,
             ..self
         }
     }

@@ -444,7 +444,7 @@ async fn run(
         if let Some((listener, locks)) = sockets.gates {
             let departure_ms = weir_system::other_fleet::latest_ms(&config.state_dir);
             let leases = Leases::new(config.node.id, advertise, departure_ms, locks, tunnels);
-            serve_gates(
+            let old_gates = serve_gates(
                 listener,
                 &leases,
                 (copy, bans),
@@ -453,7 +453,7 @@ async fn run(
                 relay,
                 &counts,
             )?;
-            daemon.set_gates(leases);
+            daemon.set_gates(leases, old_gates);
         }
     }
     let mut inputs = Inputs {
@@ -494,8 +494,10 @@ async fn run(
             "stopped; the kernel continues with the last grants, then with floors or kept shares (a host alone: with its limits)"
         );
     }
-    ended?;
-    Ok(None)
+    match ended? {
+        End::OldMembers(problem) => Err(anyhow::Error::msg(problem)),
+        End::Stopped | End::Stranger => Ok(None),
+    }
 }
 
 fn node_info(config: &NodeConfig, address: &str, zookeeper_servers: &str) -> NodeInfo {

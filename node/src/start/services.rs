@@ -121,7 +121,7 @@ pub(super) fn serve_locks(listener: UnixListener, locks: LocksService) -> anyhow
     Ok(())
 }
 
-/// Serves the gates of this host on their local socket.
+/// Serves the gates of this host on their local socket, and returns the record of the older ones.
 pub(super) fn serve_gates(
     listener: UnixListener,
     leases: &Leases,
@@ -130,7 +130,7 @@ pub(super) fn serve_gates(
     request_sender: RequestSender,
     relay: GateRelay,
     counts: &CountsService,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<OldGates> {
     let listener = tokio::net::UnixListener::from_std(listener).context("socket for gates")?;
     let old_gates = OldGates::start(copy.store().clone());
     let services = Server::builder()
@@ -148,14 +148,14 @@ pub(super) fn serve_gates(
         .add_service(OffendersService::server(copy.document(), request_sender))
         .add_service(OutgoingResets::server(&copy))
         .add_service(TokensService::for_gates(copy.world(), leases.tunnels()))
-        .add_service(FeedService::server(copy, bans, old_gates));
+        .add_service(FeedService::server(copy, bans, old_gates.clone()));
     tokio::spawn(async move {
         let incoming = UnixListenerStream::new(listener);
         if let Err(error) = services.serve_with_incoming(incoming).await {
             error!(%error, "the service for gates has failed");
         }
     });
-    Ok(())
+    Ok(old_gates)
 }
 
 /// Follows the registries that the `requests` document names, and serves `weir register` if it has a socket.

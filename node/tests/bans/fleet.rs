@@ -135,7 +135,7 @@ fn a_ban_waits_only_for_connected_gates_that_confirm_bans() {
     let confirming = FeedRequest {
         wants_bans: true,
         confirms_bans: true,
-        reads: 0,
+        reads: weir_language::LANGUAGE_LEVEL,
     };
     let mut hanging = Feed::open_with(&node, confirming);
     hanging.next();

@@ -116,6 +116,7 @@ impl Feed {
     pub(crate) fn open(node: &Node, wants_bans: bool) -> Self {
         let request = FeedRequest {
             wants_bans,
+            reads: weir_language::LANGUAGE_LEVEL,
             ..FeedRequest::default()
         };
         Self::open_with(node, request)

@@ -57,8 +57,6 @@ pub(super) struct Partner {
     pub(super) member: GateId,
     /// True if it is in no fleet, and its release keeps copies and shares its members.
     pub(super) keeps_copies: bool,
-    /// True if its release reads bundles of frames.
-    pub(super) reads_bundles: bool,
     /// The address at which other servers can reach it, if that is known.
     pub(super) address: Option<SocketAddr>,
 }
@@ -504,10 +502,7 @@ impl Hub {
 impl Link {
     fn send(&self, message: Message) -> Result<(), SendError> {
         let frame = self.round_trip.stamp(wire::encode(message));
-        match self.partner.reads_bundles {
-            true => self.frames.send_bundled(frame),
-            false => self.frames.send(frame),
-        }
+        self.frames.send_bundled(frame)
     }
 }
 

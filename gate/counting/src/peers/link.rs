@@ -49,6 +49,9 @@ const WINDOW_BYTES: u32 = 4 * MAX_MESSAGE_BYTES as u32;
 const CONNECTION_WINDOW_BYTES: u32 = 64 * WINDOW_BYTES;
 /// The reason for refusing a link to a server that the caller has not expected.
 const OTHER_SERVER: &str = "another server has this address now";
+/// The reason for refusing a link without bundles. Both ends log it.
+const OLD_SERVER: &str =
+    "one of the two servers is too old for the other; upgrade it to 0.8.0 first";
 
 /// The content of a server's `Hello`.
 #[derive(Clone, Copy)]
@@ -284,11 +287,13 @@ impl Links {
                 expected: Some(number),
                 ..
             })) if number != self.greeting.number => Err(Status::not_found(OTHER_SERVER)),
+            Some(Kind::Hello(hello)) if !hello.reads_bundles => {
+                Err(Status::failed_precondition(OLD_SERVER))
+            }
             Some(Kind::Hello(hello)) if hello.seed_check == self.greeting.seed_check => {
                 let partner = Partner {
                     member: gate_id(hello.member, certified),
                     keeps_copies: hello.keeps_copies,
-                    reads_bundles: hello.reads_bundles,
                     address: hello.address.parse().ok(),
                 };
                 Ok((partner, hello.is_tunnelled))
@@ -461,7 +466,7 @@ mod tests {
     const ASKS: u64 = 100;
 
     /// Asks a server as one that reads bundles, or as one that does not. Returns true if a bundle came back.
-    async fn receives_bundles(reads_bundles: bool) -> bool {
+    async fn receives_bundles(reads_bundles: bool) -> Result<bool, Status> {
         let hub = Arc::new(Hub::new(GateId(1), Engine::new(GateId(1), 1_000), None));
         hub.with_engine(|engine, now| engine.enter(Phase::Active, now));
         let greeting = Greeting {
@@ -492,7 +497,7 @@ mod tests {
         let opened = PeersClient::new(channel)
             .link(ReceiverStream::new(outbound))
             .await;
-        let mut inbound = opened.unwrap().into_inner();
+        let mut inbound = opened?.into_inner();
 
         let mut has_bundle = false;
         let mut answered = Vec::new();
@@ -514,14 +519,14 @@ mod tests {
             }
         }
         assert!(answered.into_iter().eq(0..ASKS));
-        has_bundle
+        Ok(has_bundle)
     }
 
     #[tokio::test]
-    async fn only_a_server_that_reads_bundles_receives_them() {
-        for reads_bundles in [false, true] {
-            let received = timeout(weir_testkit::DEADLINE, receives_bundles(reads_bundles));
-            assert_eq!(received.await.expect("all answers arrive"), reads_bundles);
-        }
+    async fn only_a_server_that_reads_bundles_gets_a_link() {
+        let ask = |reads_bundles| timeout(weir_testkit::DEADLINE, receives_bundles(reads_bundles));
+        assert!(ask(true).await.expect("all answers arrive").unwrap());
+        let refusal = ask(false).await.expect("a refusal arrives").unwrap_err();
+        assert_eq!(refusal.message(), OLD_SERVER);
     }
 }

@@ -7,9 +7,6 @@ mod requests;
 pub(super) use packet_loans::{borrowed_ratio, next_loan_news};
 pub(super) use packets::PacketPortion;
 
-use weir_coord_core::record::LiveNode;
-use weir_model::{names::join_names, world::WORLD_LEVEL};
-
 use super::Daemon;
 use crate::world::{Surroundings, World};
 
@@ -31,9 +28,6 @@ impl Daemon {
             return;
         };
         let is_leader = fleet.leader().is_some();
-        if is_leader && stored.state.is_some() {
-            world.set_problem("old members", old_members(fleet.live()));
-        }
         let lowering = stored
             .state
             .as_ref()
@@ -56,13 +50,4 @@ impl Daemon {
         // A term that only changes the voters or records loans must not interrupt the links and the copying.
         world.tick(fleet.keeps_the_lead(), surroundings);
     }
-}
-
-/// Returns the problem of members that have started with an older release since the fleet joined.
-fn old_members(live: &[LiveNode]) -> Option<String> {
-    let old = live.iter().filter(|live| live.record.reads < WORLD_LEVEL);
-    let names = join_names(old.map(|live| &live.record.name))?;
-    Some(format!(
-        "Weir is too old for regions on {names}, whose commands do not reach the source; upgrade it there"
-    ))
 }

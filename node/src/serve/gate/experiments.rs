@@ -3,10 +3,7 @@
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
-use weir_model::{
-    experiment::{LEVEL, Record},
-    world::WORLD_LEVEL,
-};
+use weir_model::experiment::Record;
 use weir_proto::gate::v1::{
     FollowExperimentsRequest, LiveExperiments,
     experiment_feed_server::{ExperimentFeed, ExperimentFeedServer},
@@ -39,18 +36,17 @@ impl ExperimentFeed for ExperimentFeedService {
     ) -> Result<Response<Self::FollowStream>, Status> {
         let (sender, messages) = mpsc::channel(1);
         let records = self.records.clone();
-        let level = request.get_ref().reads.max(LEVEL);
+        let level = request.get_ref().reads;
+        self.old_gates.admit(level)?;
         let feed = async move {
             tokio::select! {
                 _ = send_each(records, level, &sender) => {}
                 () = sender.closed() => {}
             }
         };
-        // A gate that serves only Envoy states its level nowhere else. It reads no requests file, but it owns counters,
-        // and has to confine them to a region's portion.
-        let supported = level.max(WORLD_LEVEL - 1);
+        // A gate that serves only Envoy states its level nowhere else.
         let old_gates = self.old_gates.clone();
-        tokio::spawn(async move { old_gates.count_during(supported, feed).await });
+        tokio::spawn(async move { old_gates.count_during(level, feed).await });
         Ok(Response::new(ReceiverStream::new(messages)))
     }
 }
