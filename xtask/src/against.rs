@@ -12,7 +12,7 @@ use anyhow::{Context as _, Result};
 
 use crate::{output, shell};
 
-/// The benchmark's option.
+/// The option that names the commit.
 const OPTION: &str = "--against";
 
 /// Returns the commit in the arguments, if any.
@@ -30,13 +30,14 @@ pub(crate) fn commit(arguments: &[OsString]) -> Option<OsString> {
     None
 }
 
-/// Returns the daemon of a commit. With `needs_gate`, the gate lies beside it if the commit has one.
-pub(crate) fn daemon(commit: impl AsRef<OsStr>, needs_gate: bool) -> Result<PathBuf> {
+/// Returns the daemon of a commit. Those of the `others` that the commit has lie beside it.
+pub(crate) fn daemon(commit: impl AsRef<OsStr>, others: &[&str]) -> Result<PathBuf> {
     let id = full_id(commit)?;
     let mut git = shell::command("git");
     let gate = shell::output(git.args(["ls-tree", "--name-only", &id, "gate"]))?;
     let mut programs = vec!["weir-node"];
-    programs.extend((needs_gate && !gate.is_empty()).then_some("weir-gate"));
+    programs.extend(others);
+    programs.retain(|program| *program != "weir-gate" || !gate.is_empty());
     let packages: Vec<_> = programs
         .iter()
         .flat_map(|program| ["--package", program])

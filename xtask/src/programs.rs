@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use weir_chaos_arguments::applications;
+use weir_chaos_arguments::{applications, upgrade::LAST_RELEASE};
 
 use crate::{
     against, output, package,
@@ -40,7 +40,9 @@ pub(crate) fn become_lab(program: &str, mut arguments: Vec<OsString>) -> Result<
     let words: Vec<&str> = words.iter().map(|word| &**word).collect();
     let needs = needs_of(&words);
     setup::check(&needs)?;
+    let is_upgrade = words.first() == Some(&"upgrade");
     let former_commit = against::commit(&arguments)
+        .or_else(|| is_upgrade.then(|| LAST_RELEASE.into()))
         .map(against::full_id)
         .transpose()?;
     setup::run(&needs)?;
@@ -48,8 +50,13 @@ pub(crate) fn become_lab(program: &str, mut arguments: Vec<OsString>) -> Result<
         exit_on_wrong_usage(program, &arguments)?;
     }
     let is_chaos = words.first() == Some(&"chaos");
+    let former_programs: &[&str] = match words[..] {
+        ["upgrade", ..] => &["weir-gate", "weir"],
+        ["chaos", ..] => &["weir-gate"],
+        _ => &[],
+    };
     let former_daemon = former_commit
-        .map(|commit| against::daemon(commit, is_chaos))
+        .map(|commit| against::daemon(commit, former_programs))
         .transpose()?;
     match words[..] {
         ["documents", ..] => {
@@ -124,6 +131,7 @@ fn needs_of(words: &[&str]) -> Vec<Need> {
             Need::BanSources,
         ],
         ["chaos", ..] => &[Need::ZooKeeper, Need::Faults, Need::Distance],
+        ["upgrade", ..] => &[Need::ZooKeeper, Need::Distance],
         ["demo", ..] if words.contains(&"--regions") => &[Need::ZooKeeper, Need::Distance],
         ["regions", ..] => &[Need::ZooKeeper, Need::Distance, Need::DebianRedis],
         ["bans", ..] => &[Need::Debian, Need::ZooKeeper, Need::BanSources],

@@ -13,6 +13,7 @@ pub mod floods;
 pub mod hosts;
 pub mod regions;
 pub mod size;
+pub mod upgrade;
 
 use std::path::PathBuf;
 
@@ -25,6 +26,7 @@ use self::{
     deployment::{Bans, Compose, Kubernetes, Systemd},
     fleet::Fleet,
     hosts::Hosts,
+    upgrade::Upgrade,
 };
 
 /// The chores with real hosts.
@@ -77,6 +79,11 @@ pub enum Command {
     /// Example: cargo xtask hosts test
     #[command(subcommand, version, propagate_version = true)]
     Hosts(Hosts),
+    /// Upgrade a fleet of the last release, host by host and under traffic
+    ///
+    /// Example: cargo xtask upgrade test
+    #[command(subcommand, version, propagate_version = true)]
+    Upgrade(Upgrade),
     /// Run every command that a document shows
     ///
     /// Example: cargo xtask documents docs/start/packets.md
@@ -97,6 +104,7 @@ impl Command {
             | Self::Hosts(_)
             | Self::Kubernetes(_)
             | Self::Soak(_)
+            | Self::Upgrade(_)
             | Self::Documents(_) => Ok(()),
         }
     }

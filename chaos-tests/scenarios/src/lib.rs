@@ -7,6 +7,7 @@
 //! - `scenario` and `demo` have scripts with their views and verdicts;
 //! - `floods` compares limiters by the honest clients that pass in a flood;
 //! - `world` makes three distant regions of such hosts, with their load and their benchmark;
+//! - `upgrade` replaces the programs of the last release in such regions;
 //! - `soak` looks for resources that keep growing;
 //! - `hosts` runs the daemon on emulated machines;
 //! - `deployment` runs the files of `deploy/`, and `documents` runs the commands of documents.
@@ -40,4 +41,5 @@ mod soak;
 mod stage;
 mod text;
 pub mod traffic;
+mod upgrade;
 mod world;

@@ -1,4 +1,4 @@
-//! `compose`, `kubernetes`, `systemd` and `bans`: test the files of `deploy/`.
+//! The output of tests with a list of figures, such as those of the files of `deploy/`.
 
 use anyhow::Result;
 use serde_json::json;

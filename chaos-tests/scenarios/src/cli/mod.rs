@@ -13,7 +13,7 @@ mod traffic;
 
 use std::process::ExitCode;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use clap::{Parser, Subcommand};
 use weir_chaos_arguments::{
     Command,
@@ -21,11 +21,12 @@ use weir_chaos_arguments::{
     floods::Floods,
     hosts::Hosts,
     regions::Regions,
+    upgrade::Upgrade,
 };
 
 use crate::{
     deployment::{bans, compose, kubernetes, systemd},
-    interrupt, soak,
+    interrupt, soak, upgrade,
 };
 
 /// Fleets of real hosts on one machine: network namespaces, XDP, ZooKeeper, traffic and faults
@@ -79,6 +80,12 @@ fn run(command: Command) -> Result<bool> {
         }
         Command::Soak(arguments) => deployment::run(arguments.json, |findings| {
             soak::run(arguments.minutes, findings)
+        }),
+        Command::Upgrade(Upgrade::Test(test)) => deployment::run(test.json, |findings| {
+            let daemon = test.against_node.as_deref();
+            let daemon = daemon
+                .context("run `cargo xtask upgrade test`, which builds the earlier programs")?;
+            upgrade::test(daemon, findings)
         }),
         Command::Hosts(Hosts::Test(test)) => hosts::run(&test),
         Command::Documents(arguments) => documents::run(&arguments),

@@ -20,12 +20,24 @@ const READY_WITHIN: Duration = Duration::from_secs(20);
 const MAX_SPREAD_MS: u64 = 300;
 
 impl Fleet {
+    /// Returns a program of the same build as a host's daemon. The names of an earlier build may end with its commit.
+    pub(crate) fn program_of(&self, host: usize, program: &str) -> PathBuf {
+        let former = self.daemons[host].former.as_deref();
+        let daemon = former.unwrap_or(self.operator.daemon());
+        let name = daemon.file_name().unwrap_or_default().to_string_lossy();
+        daemon.with_file_name(name.replacen("weir-node", program, 1))
+    }
+
     /// Starts the gate of a host, if the fleet has gates.
     pub(super) fn start_gate(&mut self, host: usize) -> Result<()> {
-        let former = self.daemons[host].former.as_deref();
-        let program = gate_beside(former.unwrap_or(self.operator.daemon()));
-        let gate = self.gates.get_mut(host);
-        gate.map_or(Ok(()), |gate| gate.start(&program, &self.plan.hosts[host]))
+        let mut program = self.program_of(host, "weir-gate");
+        let Some(gate) = self.gates.get_mut(host) else {
+            return Ok(());
+        };
+        if self.daemons[host].former.is_some() {
+            program = gate.install(&program)?;
+        }
+        gate.start(&program, &self.plan.hosts[host])
     }
 
     /// Ends the gate of a host, if the fleet has gates.
@@ -110,12 +122,6 @@ impl Fleet {
         let gate = self.gates.get(host);
         gate.map_or(Ok(()), |gate| for_each_file(&gate.state(), damage))
     }
-}
-
-/// Returns the program `weir-gate` of the same build as a daemon, whose name may end with a commit.
-fn gate_beside(daemon: &Path) -> PathBuf {
-    let name = daemon.file_name().unwrap_or_default().to_string_lossy();
-    daemon.with_file_name(name.replacen("weir-node", "weir-gate", 1))
 }
 
 fn for_each_file(directory: &Path, change: fn(&Path) -> io::Result<()>) -> Result<()> {

@@ -95,6 +95,21 @@ socket = "{socket}"
         Ok(())
     }
 
+    /// Copies a program to the host, and returns its path. A gate that starts from there reloads the latest copy.
+    pub(super) fn install(&self, program: &Path) -> Result<PathBuf> {
+        let path = self.directory.join("weir-gate");
+        let next = path.with_extension("new");
+        fs::copy(program, &next).with_context(|| program.display().to_string())?;
+        fs::rename(&next, &path)?;
+        Ok(path)
+    }
+
+    /// Replaces the installed program, and reloads the gate. Its old process exits once the new one serves.
+    pub(super) fn reload(&mut self, program: &Path) -> Result<()> {
+        self.install(program)?;
+        self.end(Signal::SIGHUP)
+    }
+
     /// Sends a signal to the gate, if it runs, and waits until it has exited.
     pub(super) fn end(&mut self, signal: Signal) -> Result<()> {
         if let Some(mut child) = self.child.take() {

@@ -48,6 +48,10 @@ impl Fleet {
                 .arg(pins)
                 .args(["-name", "loaded", "-delete"]),
         )?;
+        self.preload_and_restart(host)
+    }
+
+    fn preload_and_restart(&mut self, host: usize) -> Result<()> {
         let mut preload = self.plan.hosts[host].namespace.command(&self.program);
         command::run(
             preload
@@ -87,6 +91,15 @@ impl Fleet {
         self.daemons[host].former = None;
         self.restart(host)?;
         self.start_gate(host)
+    }
+
+    /// Upgrades a host to this build as the manual says: its gate is reloaded, and keeps its sockets. The new gate is
+    /// no child of this process, and ends only with the fleet.
+    pub(crate) fn upgrade_by_manual(&mut self, host: usize) -> Result<()> {
+        self.daemons[host].former = None;
+        self.preload_and_restart(host)?;
+        let program = self.program_of(host, "weir-gate");
+        self.gates[host].reload(&program)
     }
 
     /// Resets the connections of a host to ZooKeeper.

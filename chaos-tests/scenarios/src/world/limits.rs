@@ -65,7 +65,7 @@ pub(crate) fn packets_file_blocking(source: Ipv4Addr) -> String {
 }
 
 /// Returns the requests file, which has a route to the service for each limit.
-pub(super) fn requests_file(service: Ipv4Addr) -> String {
+pub(crate) fn requests_file(service: Ipv4Addr) -> String {
     let mut text = format!(
         "version = 2\n[[service]]\nname = \"counter\"\nendpoints = [\"http://{service}:{SERVICE_PORT}\"]\n"
     );
@@ -91,6 +91,7 @@ fn limited_route(name: &str, numbers: &str) -> String {
 name = "{name}"
 path = "/{name}"
 service = "counter"
+auth = []
 
 [[limit]]
 name = "{name}"

@@ -17,5 +17,5 @@ mod running;
 pub(crate) use self::{
     load::Load,
     region::{PORTIONS, Portions, Region},
-    running::{Layout, World},
+    running::{Layout, World, poll},
 };

@@ -4,6 +4,7 @@ use std::{
     fs,
     net::{Ipv4Addr, TcpStream},
     ops::Range,
+    path::Path,
     process::Command,
     thread,
     time::{Duration, Instant},
@@ -25,7 +26,7 @@ use crate::{
         Fleet, NetworkFault, NetworkFaultKind, Plan, RegionalHost, Setup, Timing, count_voters,
         plan::{GRPC_PORT, MANAGEMENT, Site},
     },
-    interrupt, process, progress,
+    interrupt, progress,
     traffic::probe,
 };
 
@@ -73,11 +74,26 @@ pub(crate) struct World {
     pub fleet: Fleet,
     /// The region of each host, in ascending order.
     regions: Vec<Region>,
+    /// The host on which each region's commands run, unless that is its first.
+    command_hosts: [Option<usize>; 3],
 }
 
 impl World {
     /// Starts three empty fleets that have not joined, and waits until each has a leader and all its voters.
     pub(crate) fn start(layout: Layout) -> Result<Self> {
+        let timing = Timing {
+            session: SESSION,
+            ..Timing::default()
+        };
+        Self::start_from(layout, timing, None)
+    }
+
+    /// Like [`Self::start`], with other times, and with the programs beside an earlier daemon until each host is upgraded.
+    pub(crate) fn start_from(
+        layout: Layout,
+        timing: Timing,
+        former_daemon: Option<&Path>,
+    ) -> Result<Self> {
         let mut plan = Plan::of_this_process("world", layout.hosts.iter().sum(), 1, 1)?;
         let mut regions = Vec::new();
         for (region, hosts) in Region::ALL.into_iter().zip(layout.hosts) {
@@ -87,7 +103,8 @@ impl World {
             }
         }
         let mut setup = Setup::new(plan);
-        setup.timing.session = SESSION;
+        setup.timing = timing;
+        setup.former_daemon = former_daemon.map(Path::to_owned);
         let fleet = setup.build_network()?;
         probe::prepare(&fleet.plan)?;
         let distance = progress::step("distance", || {
@@ -97,6 +114,7 @@ impl World {
             _distance: distance,
             fleet,
             regions,
+            command_hosts: [None; 3],
         };
         let hosts = Vec::from_iter(
             world
@@ -108,6 +126,7 @@ impl World {
         progress::step("daemons", || {
             Region::ALL
                 .into_iter()
+                .filter(|region| !world.hosts(*region).is_empty())
                 .try_for_each(|region| world.wait_until_assembled(region))
         })
         .with_context(|| world.fleet.logs())?;
@@ -150,9 +169,18 @@ impl World {
         first..self.regions.partition_point(|other| *other <= region)
     }
 
-    /// Returns the first host of a region, on which its commands run.
+    /// Returns the host on which a region's commands run.
     pub(crate) fn site(&self, region: Region) -> &Site {
-        &self.fleet.plan.hosts[self.hosts(region).start]
+        &self.fleet.plan.hosts[self.command_host(region)]
+    }
+
+    fn command_host(&self, region: Region) -> usize {
+        self.command_hosts[region as usize].unwrap_or(self.hosts(region).start)
+    }
+
+    /// Runs the commands of a host's region on that host from now on.
+    pub(crate) fn run_commands_on(&mut self, host: usize) {
+        self.command_hosts[self.regions[host] as usize] = Some(host);
     }
 
     fn addresses(&self, region: Region) -> impl Iterator<Item = Ipv4Addr> {
@@ -215,15 +243,15 @@ impl World {
         )
     }
 
-    /// Returns `weir` on a region's first host, with arguments that blanks separate.
+    /// Returns `weir` on a region's [site](Self::site), with arguments that blanks separate.
     pub(crate) fn weir(&self, region: Region, words: &str) -> Result<Command> {
         let mut weir = self
             .site(region)
             .namespace
-            .command(process::program("weir")?);
+            .command(self.fleet.program_of(self.command_host(region), "weir"));
         weir.env(
             "WEIR_ADDRESS",
-            self.fleet.operator.address(self.hosts(region).start),
+            self.fleet.operator.address(self.command_host(region)),
         );
         weir.args(words.split(' '))
             .current_dir(self.fleet.directory());
@@ -328,7 +356,7 @@ impl World {
 }
 
 /// Waits for a condition whose check takes enough CPU time to delay the hosts if it ran all the time.
-pub(super) fn poll<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> Result<T> {
+pub(crate) fn poll<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> Result<T> {
     clock::wait_for(what, SETTLED_WITHIN, || {
         let found = condition();
         if found.is_none() {
