@@ -24,4 +24,5 @@ mod schema;
 mod secured;
 mod secured_support;
 mod sick_host;
+mod stored_data;
 mod without_interfaces;
