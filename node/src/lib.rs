@@ -12,6 +12,7 @@ pub mod config;
 pub mod daemon;
 mod editions;
 pub mod experiments;
+pub mod fleet_traffic;
 pub mod home;
 pub mod judging;
 pub mod logs;

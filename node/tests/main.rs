@@ -13,6 +13,7 @@ mod daemon_upgrade;
 mod identity;
 mod interfaces;
 mod known;
+mod management;
 mod new_term;
 mod observe;
 mod oldest_release;

@@ -255,7 +255,7 @@ pub struct PolicyRecord {
     pub services: [u32; 2],
     /// Non-zero if IP packets that cannot be parsed pass.
     pub unparsed_passes: u32,
-    /// Non-zero if limits also apply to management traffic whose port or protocol they name.
+    /// The entries of the allow-list, one bit each, to whose packets a limit applies if it names their port or protocol.
     pub limits_management: u32,
 }
 

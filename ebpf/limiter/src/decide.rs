@@ -80,13 +80,11 @@ fn judge<E: Environment>(environment: &E, state: &mut PacketState) -> Reason {
     }
     let generation = environment.generation();
     state.side = side(generation);
-    let management = management(environment, &state.packet);
-    state.is_management = u32::from(management != Management::No);
-    if state.is_management != 0
-        && (management == Management::Reply || !limits_management(environment, state))
-    {
-        return Reason::Management;
-    }
+    state.is_management = match management(environment, &state.packet, state.side) {
+        Management::No => 0,
+        Management::Yields => 1,
+        Management::Exempt => return Reason::Management,
+    };
     let Some(switches) = environment.index().map(|index| index.switches) else {
         return Reason::Internal;
     };
@@ -220,13 +218,6 @@ impl<E: Environment> Services for ServicesOf<'_, E> {
     fn service(&self, number: u32) -> Option<&Service> {
         self.0.service(self.1, number)
     }
-}
-
-/// Returns true if limits apply to management traffic whose destination port or protocol they name.
-#[inline(always)]
-fn limits_management<E: Environment>(environment: &E, state: &PacketState) -> bool {
-    let policy = environment.policy(state.side);
-    policy.is_some_and(|policy| policy.limits_management != 0)
 }
 
 /// Returns the reason why a packet passes to which no limit applies.

@@ -20,15 +20,19 @@ use crate::{
 pub(crate) enum Management {
     /// No entry contains it.
     No,
-    /// An entry contains its source, and its destination port or its protocol.
-    Request,
-    /// It passes by its source port.
-    Reply,
+    /// Only limits that name its destination port or its protocol apply.
+    Yields,
+    /// No limit applies.
+    Exempt,
 }
 
-/// Looks a packet up in the allow-list.
+/// Looks a packet up in the allow-list, under the policy on this side.
 #[inline(always)]
-pub(crate) fn management<E: Environment>(environment: &E, packet: &Packet) -> Management {
+pub(crate) fn management<E: Environment>(
+    environment: &E,
+    packet: &Packet,
+    side: u32,
+) -> Management {
     let (requested, replying) = if packet.transport == Transport::Ports {
         (
             entries_with_port(environment, packet, packet.destination_port),
@@ -42,7 +46,7 @@ pub(crate) fn management<E: Environment>(environment: &E, packet: &Packet) -> Ma
         return Management::No;
     }
     cold_path();
-    by_source(environment, packet, requested, replying)
+    by_source(environment, packet, requested, replying, side)
 }
 
 /// Compares the source with the entries that contain the packet's destination port or protocol, and with those
@@ -53,14 +57,20 @@ fn by_source<E: Environment>(
     packet: &Packet,
     requested: u32,
     replying: u32,
+    side: u32,
 ) -> Management {
     let source = environment.management_source(&packet.source);
-    if requested & source.entries != 0 {
-        Management::Request
+    let entries = requested & source.entries;
+    if entries != 0 {
+        let policy = environment.policy(side);
+        match entries & !policy.map_or(0, |policy| policy.limits_management) {
+            0 => Management::Yields,
+            _ => Management::Exempt,
+        }
     } else if replying & source.named != 0
         || (replying & source.entries != 0 && reply_to(environment, packet) == Some(Origin::Host))
     {
-        Management::Reply
+        Management::Exempt
     } else {
         Management::No
     }

@@ -126,6 +126,16 @@ fn limits_apply_to_management_ports_if_the_policy_says_so() {
     let limited = [Reason::OverLimit, Reason::Management];
     assert_eq!(verdicts(&[on_ssh], 1), limited, "answers to the host pass");
     assert_eq!(verdicts(&[any(), on_ssh], 1), limited);
+    assert_eq!(verdicts(&[on_ssh], 0b10), passes, "another entry yields");
+
+    // One entry that does not yield is enough, if it has the source.
+    for (entries, verdict) in [(0b01, Reason::OverLimit), (0b11, Reason::Management)] {
+        let mut host = Host::new([(on_ssh, 0)]);
+        host.management_ports = vec![(maps::PORTS as u32 + 22, 0b11)];
+        host.management_sources = named(entries);
+        host.policy.limits_management = 0b01;
+        assert_eq!(host.decide(&to_ssh), verdict);
+    }
 }
 
 #[test]

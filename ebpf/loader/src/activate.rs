@@ -343,7 +343,10 @@ impl Dataplane {
             version: version.0,
             services: known_services(&tables.destinations),
             unparsed_passes: u32::from(policy.fleet.unparsed == Unparsed::Pass),
-            limits_management: u32::from(self.limits_management),
+            limits_management: match policy.fleet.limits_default_management {
+                true => self.allow_list.yielding_entries(),
+                false => 0,
+            },
         };
         self.maps
             .policies

@@ -14,7 +14,8 @@ use crate::{
     hooks::Coverage,
     hot_keys::HotKeys,
     maintenance::Maintenance,
-    management,
+    management::{AllowList, PeerEntry},
+    management_maps::Sources,
     maps::{self, Maps},
     options::LoadOptions,
     pins::PinGroup,
@@ -47,8 +48,8 @@ pub struct Dataplane {
     pub(crate) keeps_key_shares: bool,
     /// See [`Dataplane::membership_end`].
     pub(crate) membership_end: Nanos,
-    /// See [`Dataplane::limit_management`].
-    pub(crate) limits_management: bool,
+    pub(crate) allow_list: AllowList,
+    pub(crate) allowed_sources: Sources,
     /// The TCP and UDP ports of the allow-list.
     pub(crate) management_ports: BTreeSet<u16>,
     pub(crate) key_seed: u64,
@@ -78,10 +79,12 @@ impl Dataplane {
     pub(crate) fn adopt(
         maps: Maps,
         programs: Programs,
+        allowed_sources: Sources,
         test_clock: Option<Array<MapData, u64>>,
         options: &LoadOptions,
     ) -> Result<Self, DataplaneError> {
         let key_seed = maps.key_seed.get(&0, 0);
+        let allow_list = AllowList::of(options);
         let mut dataplane = Self {
             maintenance: Maintenance::default(),
             key_seed: key_seed.map_err(map_error(weir_abi::maps::KEY_SEED))?,
@@ -99,8 +102,9 @@ impl Dataplane {
             keeps_key_shares: false,
             membership_end: options.membership_end,
             possible_cpus: options.cpus.possible,
-            limits_management: false,
-            management_ports: management::ports_of(&options.management),
+            management_ports: allow_list.ports(),
+            allow_list,
+            allowed_sources,
             inherited: Inherited::default(),
             coverage: None,
             lock: None,
@@ -162,10 +166,17 @@ impl Dataplane {
         self.keeps_key_shares = keeps_key_shares;
     }
 
-    /// Applies limits to management traffic whose port or protocol they name, in policies that are prepared from
-    /// now on.
-    pub const fn limit_management(&mut self) {
-        self.limits_management = true;
+    /// Replaces the addresses of [`LoadOptions::peers`] by those of these entries, which have the same ports. Returns
+    /// false if the allow-list has no room for some of them.
+    ///
+    /// # Errors
+    ///
+    /// If a map cannot be written. Any of the old and the new addresses may pass then.
+    pub fn set_peers(&mut self, peers: Vec<PeerEntry>) -> Result<bool, DataplaneError> {
+        self.allow_list.peers = peers;
+        let (sources, is_whole) = self.allow_list.sources();
+        self.allowed_sources.write(&sources)?;
+        Ok(is_whole)
     }
 
     /// Returns the limits of the active policy.

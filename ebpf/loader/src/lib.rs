@@ -65,7 +65,7 @@ pub use crate::{
     },
     install::{GrantRequest, InstallOutcome, KernelGrant},
     loader::{Preload, detach, detach_all, load, preload},
-    management::ManagementEntry,
+    management::{ManagementEntry, PeerEntry},
     options::{AttachMode, Chain, Clock, Cpus, Hook, Interfaces, LoadOptions, Sizes},
     preflight::preflight,
     splits::SplitCounts,

@@ -277,8 +277,14 @@ impl Loading<'_> {
             .programs()
             .duplicate()
             .map_err(|source| refused("the programs", source))?;
-        Dataplane::adopt(maps, programs, object.take_test_clock(), self.options)
-            .map_err(|source| refused("the pinned state", source))
+        Dataplane::adopt(
+            maps,
+            programs,
+            object.allowed_sources()?,
+            object.take_test_clock(),
+            self.options,
+        )
+        .map_err(|source| refused("the pinned state", source))
     }
 
     /// Attaches the programs, and keeps all changes from then on.
@@ -308,6 +314,7 @@ impl Loading<'_> {
         self.allow_list.map_or(Ok(()), Change::finish)?;
         // Previously pinned programs can stay until here: they use the same maps.
         object.pin(self.own, self.options)?;
+        dataplane.allowed_sources = object.allowed_sources()?;
         dataplane.programs = object
             .programs()
             .duplicate()

@@ -1,6 +1,9 @@
 //! The management allow-list: traffic that passes before any limit is checked.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
 
 use weir_abi::{ManagementSource, maps};
 use weir_model::{policy::PortRange, prefix::Prefix};
@@ -8,6 +11,7 @@ use weir_model::{policy::PortRange, prefix::Prefix};
 use crate::{
     compile::{all_addresses, flatten},
     error::LoadError,
+    options::LoadOptions,
 };
 
 /// An entry of the allow-list. A packet passes if its protocol is in `protocols`, its destination port is in
@@ -21,6 +25,135 @@ pub struct ManagementEntry {
     pub protocols: Vec<u8>,
     /// Source prefixes; empty for any source.
     pub from: Vec<Prefix>,
+    /// True if a limit that names the port or the protocol applies all the same, under a policy that says so.
+    pub yields_to_limits: bool,
+}
+
+/// An entry of the allow-list whose sources [change](crate::Dataplane::set_peers) while the daemon runs. Its source
+/// ports count only on connections that this host has opened, so a forged address reaches no other port.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PeerEntry {
+    /// TCP and UDP ports.
+    pub ports: Vec<u16>,
+    /// The sources; empty for none.
+    pub addresses: BTreeSet<IpAddr>,
+}
+
+/// The whole allow-list. Peers get the room that the entries leave, in their order.
+#[derive(Clone, Debug)]
+pub(crate) struct AllowList {
+    pub(crate) entries: Vec<ManagementEntry>,
+    pub(crate) peers: Vec<PeerEntry>,
+}
+
+impl AllowList {
+    pub(crate) fn of(options: &LoadOptions) -> Self {
+        Self {
+            entries: options.management.clone(),
+            peers: options.peers.clone(),
+        }
+    }
+
+    /// Returns the peers that have room, each with its bit.
+    fn numbered_peers(&self) -> impl Iterator<Item = (u32, &PeerEntry)> {
+        bits().skip(self.entries.len()).zip(&self.peers)
+    }
+
+    /// Returns the entries that [yield](ManagementEntry::yields_to_limits), one bit each.
+    pub(crate) fn yielding_entries(&self) -> u32 {
+        let entries = bits().zip(&self.entries);
+        (entries.filter_map(|(bit, entry)| entry.yields_to_limits.then_some(bit))).sum()
+    }
+
+    /// Returns the entries by index into [`maps::MANAGEMENT_PORTS`].
+    fn by_index(&self) -> BTreeMap<u32, u32> {
+        let mut ports: BTreeMap<u32, u32> = BTreeMap::new();
+        for (bit, entry) in bits().zip(&self.entries) {
+            for index in indexes(entry) {
+                *ports.entry(index).or_default() |= bit;
+            }
+        }
+        for (bit, peer) in self.numbered_peers() {
+            for (port, (_, first)) in peer
+                .ports
+                .iter()
+                .flat_map(|port| WITH_PORTS.map(|part| (port, part)))
+            {
+                *ports.entry(first + u32::from(*port)).or_default() |= bit;
+            }
+        }
+        ports
+    }
+
+    /// Returns the TCP and UDP ports.
+    pub(crate) fn ports(&self) -> BTreeSet<u16> {
+        let indexes = self.by_index().into_keys();
+        let of_ports = indexes.filter(|index| *index < maps::management_protocol(0));
+        of_ports
+            .map(|index| (index % maps::PORTS as u32) as u16)
+            .collect()
+    }
+
+    /// Returns the entries of each source prefix, and true if every peer's address had room.
+    pub(crate) fn sources(&self) -> (BTreeMap<Prefix, ManagementSource>, bool) {
+        let mut sources = Vec::new();
+        for (bit, entry) in bits().zip(&self.entries) {
+            let from = if entry.from.is_empty() {
+                all_addresses().to_vec()
+            } else {
+                entry.from.clone()
+            };
+            sources.extend(from.into_iter().map(|prefix| {
+                let named = if prefix.length() > 0 { bit } else { 0 };
+                (
+                    prefix,
+                    ManagementSource {
+                        entries: bit,
+                        named,
+                    },
+                )
+            }));
+        }
+        let mut prefixes: BTreeSet<Prefix> = sources.iter().map(|(prefix, _)| *prefix).collect();
+        let mut without_room = self.peers.iter().skip(self.numbered_peers().count());
+        let mut is_whole = without_room.all(|peer| peer.addresses.is_empty());
+        for (bit, peer) in self.numbered_peers() {
+            let alone = |address: &IpAddr| {
+                Prefix::containing(*address, if address.is_ipv4() { 32 } else { 128 })
+            };
+            for prefix in peer.addresses.iter().filter_map(alone) {
+                if prefixes.len() < maps::MANAGEMENT_PREFIXES || prefixes.contains(&prefix) {
+                    prefixes.insert(prefix);
+                    sources.push((
+                        prefix,
+                        ManagementSource {
+                            entries: bit,
+                            named: 0,
+                        },
+                    ));
+                } else {
+                    is_whole = false;
+                }
+            }
+        }
+        (merged(sources), is_whole)
+    }
+
+    pub(crate) fn compile(&self) -> Result<Tables, LoadError> {
+        bounded("entries", self.entries.len(), maps::MANAGEMENT_ENTRIES)?;
+        let (sources, _) = self.sources();
+        bounded("source prefixes", sources.len(), maps::MANAGEMENT_PREFIXES)?;
+        Ok(Tables {
+            ports: self.by_index(),
+            highest_port: self.ports().last().map_or(0, |port| u32::from(*port)),
+            sources,
+        })
+    }
+}
+
+/// Returns the bit of each entry.
+fn bits() -> impl Iterator<Item = u32> {
+    (0..maps::MANAGEMENT_ENTRIES).map(|number| 1 << number)
 }
 
 /// The protocols with ports, and the start of their part in [`maps::MANAGEMENT_PORTS`].
@@ -56,47 +189,6 @@ impl Tables {
             sources,
         })
     }
-}
-
-/// Returns the TCP and UDP ports of the allow-list.
-pub(crate) fn ports_of(entries: &[ManagementEntry]) -> BTreeSet<u16> {
-    let of_ports = entries
-        .iter()
-        .flat_map(indexes)
-        .filter(|index| *index < maps::management_protocol(0));
-    of_ports
-        .map(|index| (index % maps::PORTS as u32) as u16)
-        .collect()
-}
-
-pub(crate) fn compile(entries: &[ManagementEntry]) -> Result<Tables, LoadError> {
-    bounded("entries", entries.len(), maps::MANAGEMENT_ENTRIES)?;
-    let mut ports: BTreeMap<u32, u32> = BTreeMap::new();
-    let mut sources = Vec::new();
-    for (number, entry) in entries.iter().enumerate() {
-        for index in indexes(entry) {
-            *ports.entry(index).or_default() |= 1 << number;
-        }
-        let from = if entry.from.is_empty() {
-            all_addresses().to_vec()
-        } else {
-            entry.from.clone()
-        };
-        for prefix in from {
-            let source = ManagementSource {
-                entries: 1 << number,
-                named: u32::from(prefix.length() > 0) << number,
-            };
-            sources.push((prefix, source));
-        }
-    }
-    let sources = merged(sources);
-    bounded("source prefixes", sources.len(), maps::MANAGEMENT_PREFIXES)?;
-    Ok(Tables {
-        ports,
-        highest_port: ports_of(entries).last().map_or(0, |port| u32::from(*port)),
-        sources,
-    })
 }
 
 /// Gives each prefix the entries of all prefixes that contain it, since a trie finds only the longest one.
@@ -166,7 +258,41 @@ mod tests {
                 })
                 .collect(),
             from: from.iter().map(|text| text.parse().unwrap()).collect(),
-            protocols: Vec::new(),
+            ..ManagementEntry::default()
+        }
+    }
+
+    fn compile(entries: &[ManagementEntry]) -> Result<Tables, LoadError> {
+        let entries = entries.to_vec();
+        let peers = Vec::new();
+        AllowList { entries, peers }.compile()
+    }
+
+    #[test]
+    fn peers_get_the_room_that_is_left() {
+        let list = |entries: usize, addresses: u32| AllowList {
+            entries: vec![entry(&[22], &[]); entries],
+            peers: vec![PeerEntry {
+                ports: vec![2888],
+                addresses: (1..=addresses)
+                    .map(|number| IpAddr::from(number.to_be_bytes()))
+                    .collect(),
+            }],
+        };
+        let tables = list(2, 1).compile().unwrap();
+        assert_eq!(tables.ports[&2888], 0b100);
+        assert_eq!(tables.highest_port, 2888);
+        let peer = tables.sources[&"0.0.0.1/32".parse().unwrap()];
+        assert_eq!((peer.entries, peer.named), (0b111, 0));
+        for (entries, addresses, is_whole) in [
+            (31, 9, true),
+            (32, 9, false),
+            (32, 0, true),
+            (1, 5_000, false),
+        ] {
+            let list = list(entries, addresses);
+            assert!(list.compile().is_ok());
+            assert_eq!(list.sources().1, is_whole, "{entries} {addresses}");
         }
     }
 

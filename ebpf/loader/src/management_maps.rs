@@ -12,17 +12,18 @@ use std::{
 use aya::maps::{Array, IterableMap as _, Map, MapData};
 use tracing::warn;
 use weir_abi::{ManagementSource, maps};
+use weir_model::prefix::Prefix;
 
 use crate::{
-    error::{LoadError, refused},
+    error::{DataplaneError, LoadError, refused},
     management::Tables,
     sys,
     tries::Tries,
     typed::typed,
 };
 
-/// The maps, each with the name of its pin. Every load of the programs has its own, and no daemon keeps a descriptor
-/// of them.
+/// The maps, each with the name of its pin. Every load of the programs has its own. The daemon keeps descriptors
+/// of the [`Sources`] only.
 pub(crate) const MAPS: [(&str, &str); 4] = [
     (maps::MANAGEMENT_PORTS, "management-ports"),
     (maps::HIGHEST_MANAGEMENT_PORT, "management-bound"),
@@ -37,7 +38,30 @@ const SOURCES: &str = "the allow-list's sources";
 pub(crate) struct ManagementMaps {
     ports: Array<MapData, u32>,
     highest_port: Array<MapData, u32>,
-    sources: Tries<ManagementSource>,
+    sources: Sources,
+}
+
+/// The two tries of source prefixes.
+pub(crate) struct Sources(Tries<ManagementSource>);
+
+impl Sources {
+    fn read(&self) -> Result<BTreeMap<Prefix, ManagementSource>, DataplaneError> {
+        self.0.entries(0)
+    }
+
+    /// Writes all that differs from these sources.
+    pub(crate) fn write(
+        &mut self,
+        new: &BTreeMap<Prefix, ManagementSource>,
+    ) -> Result<(), DataplaneError> {
+        let before = self.read()?;
+        let sources = || differences(&before, new);
+        let changed = sources().filter_map(|(prefix, source)| Some((prefix, source?)));
+        let removed = sources().filter_map(|(prefix, source)| source.is_none().then_some(prefix));
+        // The addresses of a removed prefix fall to a wider one, which must be there already.
+        self.0.insert_all(0, changed)?;
+        self.0.remove_all(0, removed)
+    }
 }
 
 impl ManagementMaps {
@@ -54,8 +78,15 @@ impl ManagementMaps {
         Ok(Self {
             ports: array(maps::MANAGEMENT_PORTS, ports)?,
             highest_port: array(maps::HIGHEST_MANAGEMENT_PORT, bound)?,
-            sources: Tries::new([maps::MANAGEMENT_SOURCES4, maps::MANAGEMENT_SOURCES6], trie)?,
+            sources: Sources(Tries::new(
+                [maps::MANAGEMENT_SOURCES4, maps::MANAGEMENT_SOURCES6],
+                trie,
+            )?),
         })
+    }
+
+    pub(crate) fn into_sources(self) -> Sources {
+        self.sources
     }
 
     fn read(&self) -> Result<Tables, LoadError> {
@@ -67,7 +98,7 @@ impl ManagementMaps {
             unsafe { sys::lookup_batch(ports, 0, &mut indexes, entries.as_mut_ptr().cast()) };
         read.map_err(|source| refused(maps::MANAGEMENT_PORTS, source))?;
         let highest_port = self.highest_port.get(&0, 0);
-        let sources = self.sources.entries(0);
+        let sources = self.sources.read();
         Ok(Tables {
             ports: (0..).zip(entries).filter(|(_, bits)| *bits != 0).collect(),
             highest_port: highest_port
@@ -86,14 +117,8 @@ impl ManagementMaps {
         let written = self.highest_port.set(0, tables.highest_port, 0);
         written.map_err(|source| refused(maps::HIGHEST_MANAGEMENT_PORT, source))?;
 
-        let sources = || differences(&before.sources, &tables.sources);
-        let changed = sources().filter_map(|(prefix, source)| Some((prefix, source?)));
-        let removed = sources().filter_map(|(prefix, source)| source.is_none().then_some(prefix));
-        // The addresses of a removed prefix fall to a wider one, which must be there already.
-        let written = self.sources.insert_all(0, changed);
-        written
-            .and_then(|()| self.sources.remove_all(0, removed))
-            .map_err(|source| refused(SOURCES, source))
+        let written = self.sources.write(&tables.sources);
+        written.map_err(|source| refused(SOURCES, source))
     }
 }
 

@@ -17,8 +17,8 @@ use crate::{
     attachment::Place,
     error::{LoadError, file_error, refused},
     kernel_types::PacketRecord,
-    management,
-    management_maps::{self, Change, ManagementMaps},
+    management::AllowList,
+    management_maps::{self, Change, ManagementMaps, Sources},
     memory,
     options::{Chain, Clock, LoadOptions, Sizes},
     pins::PinDirectory,
@@ -60,7 +60,7 @@ impl Object {
             attachable: Default::default(),
         };
         let allow_list = allow_list(&object)?;
-        ManagementMaps::open(&allow_list)?.write(&management::compile(&options.management)?)?;
+        ManagementMaps::open(&allow_list)?.write(&AllowList::of(options).compile()?)?;
         let test_clock = match options.clock {
             Clock::Boot => None,
             Clock::Test => Some(open_array(&object, maps::TEST_CLOCK)?),
@@ -116,8 +116,13 @@ impl Object {
         &self,
         options: &LoadOptions,
     ) -> Result<Option<Change>, LoadError> {
-        let new = management::compile(&options.management)?;
+        let new = AllowList::of(options).compile()?;
         Change::begin(ManagementMaps::open(&self.allow_list)?, new)
+    }
+
+    /// Opens the sources of the programs' allow-list.
+    pub(crate) fn allowed_sources(&self) -> Result<Sources, LoadError> {
+        Ok(ManagementMaps::open(&self.allow_list)?.into_sources())
     }
 
     /// Pins the programs with their allow-list, for the next start.

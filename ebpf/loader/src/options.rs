@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use weir_abi::{KeyLine, KnownLine, maps};
 use weir_model::{Nanos, Policy, PolicyVersion};
 
-use crate::management::ManagementEntry;
+use crate::management::{ManagementEntry, PeerEntry};
 
 /// The options of [`load`](crate::load).
 #[derive(Clone, Debug)]
@@ -30,6 +30,8 @@ pub struct LoadOptions {
     pub cpus: Cpus,
     /// Traffic that passes before any limit is checked. Only a load changes it.
     pub management: Vec<ManagementEntry>,
+    /// Further entries of that list, for the fleet's own traffic.
+    pub peers: Vec<PeerEntry>,
     /// The programs' clock.
     pub clock: Clock,
     /// The sizes of the maps.
@@ -85,6 +87,7 @@ impl LoadOptions {
             may_use_tcx: true,
             cpus: Cpus::of_this_host(),
             management: Vec::new(),
+            peers: Vec::new(),
             clock: Clock::Boot,
             sizes: Sizes::default(),
             policy: None,

@@ -111,6 +111,7 @@ impl Programs {
             chain,
             // These options do not change the programs.
             management: _,
+            peers: _,
             interfaces: _,
             group: _,
             owner: _,

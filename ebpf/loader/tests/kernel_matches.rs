@@ -203,6 +203,7 @@ fn a_limit_that_names_a_protocol_of_management_can_apply_to_it() {
         let mut options = host.options(&[]);
         options.management = vec![weir_loader::ManagementEntry {
             protocols: vec![ESP],
+            yields_to_limits: true,
             ..Default::default()
         }];
         let mut dataplane = host.load(&options).unwrap();
@@ -214,8 +215,9 @@ fn a_limit_that_names_a_protocol_of_management_can_apply_to_it() {
             dataplane.run_frame(&packet(V4, ESP, &[], 60)).unwrap()
         };
         assert!(passes(&mut dataplane, "proto = \"esp\""));
-        dataplane.limit_management();
-        assert!(!passes(&mut dataplane, "proto = \"esp\""));
-        assert!(passes(&mut dataplane, "") && passes(&mut dataplane, "length = \"0-99\""));
+        let mark = "# weir: limits apply to the default management traffic that they name";
+        let mut passes = |keys: &str| passes(&mut dataplane, &format!("{keys}\n{mark}"));
+        assert!(!passes("proto = \"esp\""));
+        assert!(passes("") && passes("length = \"0-99\""));
     });
 }

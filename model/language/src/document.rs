@@ -221,6 +221,11 @@ impl<'d> Table<'d> {
         }
     }
 
+    /// Returns the text of the whole document.
+    pub(super) fn document_text(&self) -> &str {
+        self.notes.lines.text()
+    }
+
     /// Returns the value of an optional key.
     pub fn optional(&mut self, key: &'static str) -> Option<Value<'d>> {
         if !self.known.contains(&key) {

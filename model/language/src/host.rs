@@ -8,10 +8,6 @@ use std::{
 pub use crate::network::{prefix, prefix_with_advice};
 use crate::{document::Value, problem::Diagnostic};
 
-/// The protocols that pass all limits if a node file has no `management`: IGMP, ESP, AH, EIGRP, OSPF, PIM and
-/// VRRP. Multicast groups, VPNs and routes fail without them.
-pub const DEFAULT_MANAGEMENT_PROTOCOLS: [u8; 7] = [2, 50, 51, 88, 89, 103, 112];
-
 /// Reads an address and port of this host. Suggestions show the `usual` port.
 ///
 /// # Errors

@@ -26,6 +26,7 @@ mod keyed;
 mod kind;
 mod language;
 mod list;
+pub mod management;
 mod matching;
 mod misspelt_prefix;
 mod mistake;
@@ -104,13 +105,15 @@ impl Scope {
         let is_for_fleet = document.has("fleet");
         let (version, policy) = policy::read(document.root(), self);
         let stored = document.rewritten();
-        Draft {
+        let mut draft = Draft {
             outcome: document.finish(policy),
             document: stored.text,
             is_for_fleet,
             version,
             added_lines: stored.added_lines,
-        }
+        };
+        draft.limit_management_if(|policy| management::is_usually_named(policy.limits.iter()));
+        draft
     }
 }
 
@@ -153,6 +156,29 @@ impl Draft {
             alone.outcome.value = fleet.outcome.value;
         }
         alone
+    }
+
+    /// Completes the document for a fleet with these ports of ZooKeeper and Weir, which need not be the usual ones.
+    #[must_use]
+    pub fn for_fleet_ports(mut self, ports: &[u16]) -> Self {
+        self.limit_management_if(|policy| {
+            policy
+                .limits
+                .iter()
+                .any(|limit| management::is_named_by(limit, ports))
+        });
+        self
+    }
+
+    /// Makes the limits apply to the default [`management`] if they name its traffic.
+    fn limit_management_if(&mut self, names_it: impl FnOnce(&Policy) -> bool) {
+        if let Some(policy) = &mut self.outcome.value
+            && !policy.fleet.limits_default_management
+            && names_it(policy)
+        {
+            policy.fleet.limits_default_management = true;
+            management::mark(&mut self.document);
+        }
     }
 
     /// Returns the line in the author's file from which a line of the stored document comes.

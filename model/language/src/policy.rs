@@ -24,7 +24,7 @@ use crate::{
         BAN_REPLIES_LEVEL, LIMITS_VERSION, MATCHES_LEVEL, MAX_DESTINATION_PREFIXES, MAX_LISTS,
         MAX_PREFIXES_PER_LIMIT, MAX_SOURCE_LISTS, Scope,
     },
-    overlap,
+    management, overlap,
     problem::Diagnostic,
     quantity,
     reading::Reading,
@@ -51,6 +51,7 @@ fn policy(mut root: Table<'_>, scope: Scope, version: u64) -> Option<Policy> {
     );
     let bans = root.optional("bans").map(|value| bans(&value));
     let tables = root.tables("limit");
+    let limits_default_management = management::is_marked(root.document_text());
     // A fleet with only gates has a file for these keys alone.
     let is_for_gates =
         bans.is_some() || (fleet.as_ref()).is_some_and(|fleet| fleet.forget_after.is_some());
@@ -83,6 +84,7 @@ fn policy(mut root: Table<'_>, scope: Scope, version: u64) -> Option<Policy> {
     let fleet = FleetSettings {
         never_banned,
         ban_replies,
+        limits_default_management,
         ..fleet?
     };
     let positions: Vec<conflict::LimitPositions<'_>> =

@@ -13,13 +13,16 @@ use std::{
 use weir_model::{
     experiment::{LEVEL, Seeds},
     identity::LimitId,
-    policy::{ArmSources, Arms, Limit, MAX_RULES_PER_SERVICE, MAX_SPLITS, Policy, Split},
+    policy::{
+        ArmSources, Arms, FleetSettings, Limit, MAX_RULES_PER_SERVICE, MAX_SPLITS, Policy, Split,
+    },
     shared::Shared,
 };
 
 use crate::{
     document::Document,
     language::{MAX_SOURCE_LISTS, Scope},
+    management,
     outcome::{Need, Outcome},
     overlap,
     problem::{Problem, Severity},
@@ -170,7 +173,12 @@ impl Comparison {
     fn new(base: &Policy, mut split: Split, arms: &[Policy]) -> Result<Self, String> {
         let (mut replaced, mut added) = (Vec::new(), Vec::new());
         for (arm, policy) in (1..).zip(arms) {
-            if policy.fleet != base.fleet {
+            // The documents of arms have no comments, and so no mark.
+            let fleet = FleetSettings {
+                limits_default_management: base.fleet.limits_default_management,
+                ..policy.fleet.clone()
+            };
+            if fleet != base.fleet {
                 return Err(
                     "[fleet] and [bans] apply to all sources, so arms cannot differ in them; \
                             apply that change first"
@@ -319,8 +327,12 @@ fn combined(base: &Policy, experiments: &[Comparison]) -> Policy {
         arms.retain(|(split, _)| !splits[*split].is_warming_up);
         under_experiment(limit, watched_by, ArmSources::Except(arms), None)
     });
+    let mut fleet = base.fleet.clone();
+    // Limits in force that name no management traffic needed no mark, but those of an arm may.
+    fleet.limits_default_management |=
+        management::is_usually_named(&added) && !management::is_usually_named(base.limits.iter());
     Policy {
-        fleet: base.fleet.clone(),
+        fleet,
         limits: in_force.chain(added).collect(),
     }
 }

@@ -263,3 +263,39 @@ fn addresses_that_no_packet_has_cause_a_warning() {
         );
     }
 }
+
+#[test]
+fn only_a_stored_mark_makes_limits_apply_to_the_default_management() {
+    let applies = |text: &str| {
+        weir_language::parse(text)
+            .unwrap()
+            .fleet
+            .limits_default_management
+    };
+    for (lines, is_named) in [
+        ("proto = \"tcp\"\nports = [22]", true),
+        ("proto = \"udp\"\nports = [\"3000-4000\"]", true),
+        ("proto = \"tcp\"\nports = [7946]", true),
+        ("proto = \"esp\"", true),
+        ("proto = \"tcp\"\nports = [443]", false),
+        ("proto = \"tcp\"\nsource_ports = [22]", false),
+        ("proto = \"tcp\"", false),
+    ] {
+        let text = limit(&format!("block = true\n{lines}"));
+        let text = text.trim_end();
+        assert!(!applies(text), "an earlier release has stored {lines}");
+        let draft = Scope::Fleet.draft(text);
+        assert_eq!(applies(&draft.document), is_named, "{lines}");
+        assert_eq!(
+            weir_language::parse(&draft.document).ok(),
+            draft.outcome.value
+        );
+        assert_eq!(Scope::Fleet.draft(&draft.document).document, draft.document);
+        // Earlier releases read the addition as a comment.
+        let added = draft.document.strip_prefix(text).unwrap().trim();
+        assert!(added.lines().all(|line| line.starts_with('#')), "{added}");
+    }
+    let draft = Scope::Fleet.draft(&limit("block = true\nproto = \"tcp\"\nports = [12181]"));
+    assert!(!applies(&draft.clone().for_fleet_ports(&[2181]).document));
+    assert!(applies(&draft.for_fleet_ports(&[12_181]).document));
+}

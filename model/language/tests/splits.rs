@@ -179,3 +179,21 @@ fn limits_that_ban_or_prefer_known_sources_have_no_arms() {
         assert!(error.starts_with(&format!("\"a\" has `{key}`")), "{error}");
     }
 }
+
+#[test]
+fn arms_apply_to_the_default_management_unless_the_limits_in_force_spare_it() {
+    let ssh = |rate| limit("ssh", rate, "per = {}\nproto = \"tcp\"\nports = [22]");
+    let applies = |in_force: &str| {
+        let arms = [(split("faster", 0..10_000), vec![document(&[ssh(200)])])];
+        let stored = with_splits(Scope::Fleet, in_force, &arms).unwrap();
+        weir_language::parse(&stored)
+            .unwrap()
+            .fleet
+            .limits_default_management
+    };
+    assert!(applies(
+        &Scope::Fleet.draft(&document(&[ssh(100)])).document
+    ));
+    assert!(applies(&document(&[keyed("web", 100)])));
+    assert!(!applies(&document(&[ssh(100)])));
+}

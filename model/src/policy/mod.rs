@@ -80,6 +80,9 @@ pub struct FleetSettings {
     /// The `replies` of `[bans]`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub ban_replies: Replies,
+    /// True if a limit applies to the traffic of the default `management` whose port or protocol it names.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub limits_default_management: bool,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -94,6 +97,7 @@ impl Default for FleetSettings {
             forget_after: None,
             never_banned: Vec::new(),
             ban_replies: Replies::default(),
+            limits_default_management: false,
         }
     }
 }

@@ -2,7 +2,10 @@
 
 use std::{fmt, net::IpAddr};
 
-use weir_language::{Diagnostic, Table, Value, host::DEFAULT_MANAGEMENT_PROTOCOLS};
+use weir_language::{
+    Diagnostic, Table, Value,
+    management::{DEFAULT_PORTS, DEFAULT_PROTOCOLS, GATE_PORT},
+};
 use weir_model::{policy::PortRange, prefix::Prefix};
 
 use super::protocols::{self, TCP, UDP};
@@ -11,8 +14,6 @@ use super::protocols::{self, TCP, UDP};
 const MAX_ENTRIES: usize = 32;
 /// Maximum number of ports, and of prefixes, in one entry.
 const MAX_PARTS: usize = 128;
-/// SSH, BGP, BFD (RFC 5881, RFC 5883, RFC 7130), and the port between gates.
-const ALWAYS_MANAGEMENT: [u16; 7] = [22, 179, 3784, 3785, 4784, 6784, 7947];
 
 /// Packets pass if their protocol is in `protocols`, their destination port in `ports`, and their source in
 /// `from`. [`weir_loader::ManagementEntry`] says when the source port counts too.
@@ -72,20 +73,20 @@ impl fmt::Display for ManagementEntry {
 }
 
 /// Reads the entries, or returns the defaults, which keep a host reachable, if the file has none.
-/// `coordination` has the ports of ZooKeeper and gRPC, with their names.
+/// `coordination` has the ports of ZooKeeper and gRPC, with their names. The second value is true for the defaults.
 pub(super) fn read(
     root: &mut Table<'_>,
     coordination: &[(u16, &'static str)],
-) -> Option<Vec<ManagementEntry>> {
+) -> Option<(Vec<ManagementEntry>, bool)> {
     let Some(value) = root.optional("management") else {
         root.warning(
             Diagnostic::new(
                 "no `management`: SSH, BGP, BFD, the fleet's own ports, and protocols of routing and \
-                 VPNs pass from any source, so no limit or ban applies to them",
+                 VPNs pass from any source, even a banned one, unless a limit names their port or protocol",
             )
             .suggest("add `management = [{ ports = [22], from = [\"…\"] }]`"),
         );
-        return Some(default_management(coordination));
+        return Some((default_management(coordination), true));
     };
     let elements = value.list(MAX_ENTRIES)?;
     let entries: Option<Vec<ManagementEntry>> = elements.iter().map(entry).collect();
@@ -100,15 +101,21 @@ pub(super) fn read(
             );
         }
     }
-    Some(entries)
+    Some((entries, false))
+}
+
+/// Returns the ports of ZooKeeper and Weir: those of `coordination`, and the one between gates.
+pub(super) fn fleet_ports(coordination: &[(u16, &'static str)]) -> Vec<u16> {
+    let ports = coordination.iter().map(|(port, _)| *port);
+    ports.chain([GATE_PORT]).collect()
 }
 
 /// Returns entries that keep a host reachable from any source: SSH, BGP, BFD, the ports of `coordination`, and
 /// protocols without ports.
 #[must_use]
 pub fn default_management(coordination: &[(u16, &'static str)]) -> Vec<ManagementEntry> {
-    let coordination = coordination.iter().map(|(port, _)| *port);
-    let mut ports: Vec<u16> = ALWAYS_MANAGEMENT.into_iter().chain(coordination).collect();
+    let mut ports = fleet_ports(coordination);
+    ports.extend(DEFAULT_PORTS);
     ports.sort_unstable();
     ports.dedup();
     let ranges = ports.into_iter().map(|port| PortRange {
@@ -123,7 +130,7 @@ pub fn default_management(coordination: &[(u16, &'static str)]) -> Vec<Managemen
         },
         ManagementEntry {
             ports: Vec::new(),
-            protocols: DEFAULT_MANAGEMENT_PROTOCOLS.to_vec(),
+            protocols: DEFAULT_PROTOCOLS.to_vec(),
             from: Vec::new(),
         },
     ]

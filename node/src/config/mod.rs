@@ -67,6 +67,10 @@ pub struct NodeConfig {
     pub state_dir: PathBuf,
     /// Traffic that passes before any limit is checked.
     pub management: Vec<ManagementEntry>,
+    /// True if the file has no `management`. A limit then applies to the ports and protocols that it names.
+    pub has_default_management: bool,
+    /// The ports on which ZooKeeper serves clients, and those of nodes and gates.
+    pub fleet_ports: Vec<u16>,
     /// `[node]`.
     pub node: NodeSettings,
     /// `[admin] socket`.

@@ -64,11 +64,14 @@ pub(super) fn read(mut root: Table<'_>, host: &Host, overrides: &Overrides) -> O
     let coordination = coordination_ports(coordinator.as_ref());
     let management = management::read(&mut root, &coordination);
     root.finish();
+    let (management, has_default_management) = management?;
     Some(NodeConfig {
         fleet: fleet?,
         interfaces: interfaces?,
         state_dir: state_dir?,
-        management: management?,
+        management,
+        has_default_management,
+        fleet_ports: management::fleet_ports(&coordination),
         node: node?,
         admin_socket: admin_socket?,
         coordinator: coordinator?,

@@ -43,11 +43,16 @@ impl Daemon {
     /// Checks a document, lists its changes and, unless the request is a dry run, stores it. The reply follows
     /// once the document is active.
     pub(super) fn apply(&mut self, request: v1::ApplyRequest, reply_to: ReplySender) {
+        let fleet_ports = self.node_info.default_fleet_ports.as_deref();
         let Draft {
             outcome: checked,
             document,
             ..
-        } = self.enforcement.scope().draft(&request.document);
+        } = self
+            .enforcement
+            .scope()
+            .draft(&request.document)
+            .for_fleet_ports(fleet_ports.unwrap_or_default());
         let mut warnings: Vec<String> = checked
             .problems
             .iter()

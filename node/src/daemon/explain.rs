@@ -89,7 +89,15 @@ impl View<'_> {
     fn managed_from(&self, source: IpAddr) -> Vec<String> {
         let entries = self.node_info.management.iter();
         let entries = entries.filter(|entry| entry.is_from(source));
-        entries.map(ToString::to_string).collect()
+        let policy = self.enforcement.policy();
+        let yields = self.node_info.default_fleet_ports.is_some()
+            && policy.is_some_and(|active| active.policy.fleet.limits_default_management);
+        let condition = if yields {
+            ", unless a limit names them,"
+        } else {
+            ""
+        };
+        entries.map(|entry| format!("{entry}{condition}")).collect()
     }
 
     fn explain_limit(

@@ -67,6 +67,7 @@ use crate::{
     attachment::{AttachmentError, Attachments},
     bans::Bans,
     experiments::Follower,
+    fleet_traffic::FleetTraffic,
     home::SavedHome,
     judging::{Judging, PendingTallies},
     requests::{LocalCopy, OldGates},
@@ -97,6 +98,8 @@ pub struct Daemon {
     coordination: Coordination,
     attachments: Attachments,
     bans: BanWriter,
+    /// `None` on a host alone, and on one without interfaces.
+    fleet_traffic: Option<FleetTraffic>,
     /// `None` on a host alone.
     gates: Option<Leases>,
     /// `None` on a host alone.
@@ -192,6 +195,7 @@ impl Daemon {
             enforcement,
             coordination,
             attachments,
+            fleet_traffic: None,
             gates: None,
             old_gates: None,
             experiments: None,
@@ -221,6 +225,22 @@ impl Daemon {
     pub(crate) fn set_gates(&mut self, gates: Leases, old_gates: OldGates) {
         self.gates = Some(gates);
         self.old_gates = Some(old_gates);
+    }
+
+    /// Keeps the addresses of members and of ZooKeeper's servers in the allow-list from now on.
+    pub fn set_fleet_traffic(&mut self, traffic: FleetTraffic) {
+        traffic.start();
+        self.fleet_traffic = Some(traffic);
+    }
+
+    fn follow_fleet_traffic(&mut self) {
+        if let Some(traffic) = &mut self.fleet_traffic
+            && let Some(fleet) = self.coordination.fleet()
+            && let Some(dataplane) = self.enforcement.dataplane_mut()
+        {
+            traffic.follow_members(fleet.members(), fleet.live());
+            traffic.write(dataplane);
+        }
     }
 
     /// Keeps the arms in the limits equal to the fleet's experiments from now on, whenever this node leads.
@@ -356,6 +376,7 @@ impl Daemon {
                     self.enforcement.retry_persisting();
                     self.health.check(self.enforcement.has_bad_disk());
                     self.confirm_home();
+                    self.follow_fleet_traffic();
                     self.enforcement.tally_arms(&self.tallies);
                     self.attachments.check()?;
                 }
@@ -365,10 +386,14 @@ impl Daemon {
                 {
                     self.protect_from_bans(None);
                 }
+                let is_about_hosts = matches!(&event, Event::Live(_) | Event::Members(_));
                 if let Coordination::Fleet(fleet) = &mut self.coordination
                     && let Some(notice) = fleet.handle_event(event, now)
                 {
                     self.notice(notice);
+                }
+                if is_about_hosts {
+                    self.follow_fleet_traffic();
                 }
             }
             DaemonEvent::FromNode(message) => {
@@ -619,7 +644,10 @@ impl Daemon {
                 shows_arms,
                 reply_to,
             } => {
-                let _ = reply_to.send(self.view().explain(source, shows_arms));
+                let mut reply = self.view().explain(source, shows_arms);
+                let traffic = self.fleet_traffic.iter();
+                (reply.management).extend(traffic.flat_map(|traffic| traffic.describe(source)));
+                let _ = reply_to.send(reply);
             }
             DaemonRequest::LastSecond(reply_to) => {
                 let _ = reply_to.send(self.view().last_second());

@@ -45,6 +45,8 @@ pub struct NodeInfo {
     pub tick: Duration,
     /// Traffic that passes before any limit is checked.
     pub management: Vec<ManagementEntry>,
+    /// The ports of ZooKeeper and Weir in that list; `None` unless it is the default one.
+    pub default_fleet_ports: Option<Vec<u16>>,
 }
 
 /// The daemon's state at one moment.

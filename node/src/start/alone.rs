@@ -18,7 +18,7 @@ use tracing::{info, warn};
 use weir_console::Recorder;
 use weir_coord::grpc::Security;
 use weir_coord_core::timing::Timing;
-use weir_language::Scope;
+use weir_language::{Scope, management::GATE_PORT};
 use weir_loader::{Dataplane, Interfaces, LoadOptions, Sizes};
 use weir_model::{NodeId, PolicyVersion};
 use weir_proto::{admin::v1, bans::check_label};
@@ -89,7 +89,7 @@ impl Alone {
             // A separate group, so that this does not replace a daemon's limits and grants.
             group: format!("{PIN_GROUP_PREFIX}{}", self.interfaces.group()),
             mode: attach_mode(self.mode),
-            management: management(&config::default_management(&[])),
+            management: management(&config::default_management(&[]), true),
             sizes: self.sizes,
             ..LoadOptions::new(self.interfaces.clone(), self.bpffs.clone())
         }
@@ -191,13 +191,12 @@ pub fn alone(how: &Alone) -> anyhow::Result<ExitCode> {
 /// Attaches the programs, with room for the saved policy.
 fn load(how: &Alone, user: &Unprivileged, state_file: &mut StateFile) -> anyhow::Result<Dataplane> {
     let policy = user.run_as_user(|| state_file.expanded_policy(Scope::OneHost))?;
-    let mut dataplane = weir_loader::load(&LoadOptions {
+    let dataplane = weir_loader::load(&LoadOptions {
         sizes: sizes(how.sizes, policy.as_ref().map(|(policy, _)| policy)),
         policy,
         membership_end: state_file.membership_end(),
         ..how.options()
     })?;
-    dataplane.limit_management();
     for name in weir_loader::abandoned_interfaces(&how.bpffs, PIN_GROUP_PREFIX) {
         warn!(
             "{name} still has the limits of a run that was killed; `weir-node --detach-all` removes them after this one"
@@ -261,6 +260,7 @@ async fn enforce(
         zookeeper_servers: String::new(),
         tick: Timing::DEFAULT.tick,
         management: config::default_management(&[]),
+        default_fleet_ports: Some(vec![GATE_PORT]),
     };
     let coordination = Coordination::Embedded {
         node,

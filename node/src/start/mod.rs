@@ -45,6 +45,7 @@ use crate::{
     bans::{BanHost, Bans},
     config::{Coordinator, GrpcSettings, NodeConfig},
     daemon::{Coordination, Daemon, End, Enforcement, Inputs, NodeInfo, StateFile, Ticks},
+    fleet_traffic::FleetTraffic,
     home::{self, SavedHome},
     judging::{Judging, PendingTallies},
     privileges::Unprivileged,
@@ -434,6 +435,9 @@ async fn run(
         daemon.set_judging(judging);
     }
     daemon.set_tallies(tallies);
+    if let Some(traffic) = FleetTraffic::open(config) {
+        daemon.set_fleet_traffic(traffic);
+    }
     if let Some((home, copy)) = home.zip(copy.clone()) {
         daemon.set_home(home, copy, bans.clone());
     }
@@ -508,6 +512,7 @@ fn node_info(config: &NodeConfig, address: &str, zookeeper_servers: &str) -> Nod
         zookeeper_servers: zookeeper_servers.to_owned(),
         tick: config.timing.tick,
         management: config.management.clone(),
+        default_fleet_ports: (config.has_default_management).then(|| config.fleet_ports.clone()),
     }
 }
 

@@ -27,7 +27,7 @@ pub(super) fn load_options(
         mode: attach_mode(config.xdp.mode),
         chain: config.xdp.chain.clone(),
         inside: config.xdp.inside.clone(),
-        management: management(&config.management),
+        management: management(&config.management, config.has_default_management),
         sizes: sizes(config.xdp.sizes, policy.as_ref().map(|(policy, _)| policy)),
         policy,
         membership_end,
@@ -67,13 +67,18 @@ pub(super) const fn attach_mode(mode: XdpMode) -> AttachMode {
     }
 }
 
-pub(super) fn management(entries: &[config::ManagementEntry]) -> Vec<weir_loader::ManagementEntry> {
+/// Returns the allow-list. Only the default one yields to limits.
+pub(super) fn management(
+    entries: &[config::ManagementEntry],
+    is_default: bool,
+) -> Vec<weir_loader::ManagementEntry> {
     entries
         .iter()
         .map(|entry| weir_loader::ManagementEntry {
             ports: entry.ports.clone(),
             protocols: entry.protocols.clone(),
             from: entry.from.clone(),
+            yields_to_limits: is_default,
         })
         .collect()
 }

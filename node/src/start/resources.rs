@@ -6,7 +6,7 @@ use anyhow::Context;
 use tracing::warn;
 use weir_console::access::MIN_TOKEN_BYTES;
 use weir_coord::{grpc::Security, zookeeper};
-use weir_loader::Dataplane;
+use weir_loader::{Dataplane, LoadOptions};
 use weir_model::NodeId;
 use weir_tls::{Credentials, NamedServers, SecretFile};
 
@@ -17,6 +17,7 @@ use super::{
 use crate::{
     config::{Coordinator, NodeConfig},
     daemon::StateFile,
+    fleet_traffic::FleetTraffic,
     privileges::Unprivileged,
     serve::{
         http::{AccessSettings, Secret},
@@ -65,7 +66,11 @@ impl OpenedResources {
             None
         } else {
             let policy = user.run_as_user(|| state_file.expanded_policy(scope(config)))?;
-            let options = load_options(config, policy, state_file.membership_end());
+            let traffic = user.run_as_user(|| FleetTraffic::open(config))?;
+            let options = LoadOptions {
+                peers: traffic.map(|traffic| traffic.entries()).unwrap_or_default(),
+                ..load_options(config, policy, state_file.membership_end())
+            };
             Some(
                 weir_loader::load(&options).map_err(|error| match error.needs_operator() {
                     true => anyhow::Error::from(error).context(NeedsOperator),

@@ -318,12 +318,30 @@ impl Host {
 
     /// Sends this many datagrams. Returns the number of those that passed the limiter.
     pub fn flood(&self, datagrams: u32) -> u32 {
+        self.flood_between(&format!("198.18.{}.2:0", self.net), 9_999, datagrams)
+    }
+
+    /// As [`Self::flood`], from an address and port of this process to a port of the host.
+    pub fn flood_between(&self, source: &str, port: u16, datagrams: u32) -> u32 {
         let before = self.received();
-        let socket = UdpSocket::bind(format!("198.18.{}.2:0", self.net)).unwrap();
+        let socket = UdpSocket::bind(source).unwrap();
         for _ in 0..datagrams {
-            let _ = socket.send_to(&[0; 64], format!("198.18.{}.1:9999", self.net));
+            let _ = socket.send_to(&[0; 64], self.socket_address(port));
         }
         self.received() - before
+    }
+
+    /// Gives this process another address in the host's subnet, and returns it.
+    pub fn add_neighbour(&self, number: u8) -> String {
+        let address = format!("198.18.{}.{number}", self.net);
+        ip(&[
+            "addr",
+            "add",
+            &format!("{address}/24"),
+            "dev",
+            &self.outside,
+        ]);
+        address
     }
 
     /// Returns the number of UDP datagrams that reached the host's stack, which counts them because no socket

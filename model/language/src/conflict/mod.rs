@@ -20,7 +20,6 @@ use weir_model::{
 
 use crate::{
     document::Value,
-    host::DEFAULT_MANAGEMENT_PROTOCOLS,
     intersection::has_none_of,
     language::Scope,
     problem::{Diagnostic, Severity},
@@ -61,7 +60,6 @@ pub(super) struct LimitPositions<'d> {
     pub(super) name: Value<'d>,
     pub(super) prefer: Option<Value<'d>>,
     ports: Option<Value<'d>>,
-    protocol: Option<Value<'d>>,
 }
 
 impl<'d> LimitPositions<'d> {
@@ -70,8 +68,6 @@ impl<'d> LimitPositions<'d> {
             name: text.name.value.clone(),
             prefer: text.prefer.clone(),
             ports: text.matching.ports.clone(),
-            protocol: (text.matching.protocol.iter().flatten().next())
-                .map(|protocol| protocol.value.clone()),
         }
     }
 }
@@ -101,7 +97,6 @@ pub(super) fn check(limits: &[Limit], positions: &[LimitPositions<'_>], scope: S
                 .warning(idle(&limits[other], positions[other].name.line()));
         }
         check_management(limit, &positions[index], scope);
-        note_default_protocol(limit, &positions[index]);
     }
     prefer::check(limits, positions, &destinations);
     match scope {
@@ -328,23 +323,6 @@ fn check_management(limit: &Limit, position: &LimitPositions<'_>, scope: Scope) 
              --confirm-within",
         ),
     );
-}
-
-/// Adds a note to a limit on a protocol that passes all limits under the default `management`.
-fn note_default_protocol(limit: &Limit, position: &LimitPositions<'_>) {
-    let protocol = limit.matches.protocol;
-    let is_default = |number| DEFAULT_MANAGEMENT_PROTOCOLS.contains(&number);
-    if let Some(value) = &position.protocol
-        && protocol.number().is_some_and(is_default)
-    {
-        value.remark(
-            Severity::Note,
-            Diagnostic::new(format!(
-                "proto \"{protocol}\" bypasses this limit on a host whose node file has no `management`"
-            ))
-            .suggest("write `management` there, with a `from` for this protocol or without it"),
-        );
-    }
 }
 
 /// Adds a note to each limit without ports about the traffic that bypasses it on a single host.
