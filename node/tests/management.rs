@@ -2,11 +2,11 @@
 
 use std::fs;
 
-use weir_testkit::{Options, ZooKeeperServer, wait_until};
+use weir_testkit::{Options, Ran, ZooKeeperServer, wait_until};
 
 use crate::{
     daemon_support::{Daemon, Host},
-    registry::support::apply,
+    registry::support::{apply, weir},
 };
 
 /// Blocks all datagrams, and names the ports of SSH and of nodes.
@@ -53,8 +53,11 @@ fn a_limit_applies_to_the_default_list_only_and_stored_revisions_keep_their_mean
     fs::write(host.path("state/node.json"), state.replace("# weir:", "#")).unwrap();
     let _daemon = start(&host, "", ALONE);
     assert_eq!(reached(), [true, true, false]);
+    let status = || Ran::of(weir(&host.path("")).arg("status")).output;
+    assert!(status().contains("pass named"), "{}", status());
     apply(&host.path(""), LIMITS);
     assert_eq!(reached(), [false, true, false]);
+    assert!(!status().contains("pass named"));
 }
 
 #[test]

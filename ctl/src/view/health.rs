@@ -121,7 +121,10 @@ pub(super) fn warnings(status: &v1::StatusReply, now_s: u64) -> Vec<String> {
     let no_gates = lacks_gates.then(|| {
         "the fleet has a requests file, but no gate runs; start weir-gate on a member".to_owned()
     });
-    [ending, fatal_zone(status), no_gates]
+    let spared = join_names(&status.limits_sparing_management).map(|names| {
+        format!("the ports and protocols of the default `management` pass {names}, as under the release that stored the file; run `weir apply FILE` again to limit them")
+    });
+    [ending, fatal_zone(status), no_gates, spared]
         .into_iter()
         .flatten()
         .collect()

@@ -441,6 +441,7 @@ fn status(
     v1::StatusReply {
         lacks_leader: false,
         interface_problems: Vec::new(),
+        limits_sparing_management: Vec::new(),
         waiting: Vec::new(),
         node: host1.clone(),
         leader: host2.clone(),

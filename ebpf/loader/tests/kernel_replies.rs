@@ -31,8 +31,8 @@ fn with_limits(
                 first: SSH,
                 last: SSH,
             }],
-            protocols: Vec::new(),
             from: from.iter().map(|text| text.parse().unwrap()).collect(),
+            ..ManagementEntry::default()
         };
         let options = LoadOptions {
             management: vec![ssh],

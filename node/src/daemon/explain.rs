@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use weir_abi::{Reason, Totals};
+use weir_language::management;
 use weir_model::{
     Amount, HotKey, Limit, Nanos, Units, UnitsPerSecond,
     policy::{OnExpiry, Promise, Replies},
@@ -84,6 +85,26 @@ impl View<'_> {
                 .map(packets_without_check)
                 .unwrap_or_default(),
         }
+    }
+
+    /// Returns the limits that name traffic of the default `management`, if their revision lets that pass.
+    pub(super) fn limits_sparing_management(&self) -> Vec<String> {
+        let policy = self.policy();
+        let is_spared =
+            !policy.fleet.limits_default_management && self.enforcement.dataplane().is_some();
+        let Some(ports) = self
+            .node_info
+            .default_fleet_ports
+            .as_ref()
+            .filter(|_| is_spared)
+        else {
+            return Vec::new();
+        };
+        let naming = policy
+            .limits
+            .iter()
+            .filter(|limit| management::is_named_by(limit, ports));
+        naming.map(|limit| limit.name.clone()).collect()
     }
 
     fn managed_from(&self, source: IpAddr) -> Vec<String> {

@@ -264,6 +264,7 @@ impl View<'_> {
             trial: None,
             interfaces: Vec::new(),
             interface_problems: Vec::new(),
+            limits_sparing_management: self.limits_sparing_management(),
             lacks_leader: self.lacks_leader(),
             is_cut_off: self.is_cut_off(),
             connection_failure: fleet

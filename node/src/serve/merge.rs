@@ -35,6 +35,7 @@ impl MergeLocal for v1::StatusReply {
             daemon_version: own.daemon_version,
             interfaces: own.interfaces,
             interface_problems: own.interface_problems,
+            limits_sparing_management: own.limits_sparing_management,
             requests_version: own.requests_version,
             has_unreadable_requests: own.has_unreadable_requests,
             connection_failure: own.connection_failure,

@@ -22,6 +22,7 @@ use crate::{
     document::Value,
     intersection::has_none_of,
     language::Scope,
+    management,
     problem::{Diagnostic, Severity},
     syntax::LimitText,
 };
@@ -193,6 +194,8 @@ fn makes_idle(narrow: &Limit, limit: &Limit) -> bool {
     narrow.mode == Mode::Enforce
         && (narrow.is_block() || is_stricter)
         && covers(&narrow.matches, &limit.matches)
+        // Only a limit that names traffic of the default `management` applies to it.
+        && (management::is_usually_named([narrow]) || !management::is_usually_named([limit]))
 }
 
 /// Returns true if a limit has an effect even beside one that allows no more: it bans, or its headroom is reached
@@ -461,7 +464,11 @@ mod tests {
 
     #[test]
     fn limits_with_an_effect_cause_no_warning() {
-        let others: [(&str, &str); 9] = [
+        let others: [(&str, &str); 10] = [
+            (
+                WIDE,
+                "name = \"a\"\nrate = \"2k packets/s\"\nproto = \"esp\"\n",
+            ),
             (
                 WIDE,
                 "name = \"a\"\nrate = \"900 packets/s\"\nproto = \"udp\"\n",
