@@ -7,6 +7,7 @@ pub(crate) mod figures;
 mod files;
 pub mod gate;
 pub mod http;
+pub mod local;
 pub mod locks;
 mod merge;
 pub mod offenders;

@@ -13,13 +13,28 @@ pub(super) fn raise() {
     }
 }
 
-fn raised() -> io::Result<u64> {
+/// Returns the bound for the connections of a local socket: `most`, but no more than a sixth of the limit. So the four
+/// sockets leave a third of the descriptors to the daemon.
+pub(super) fn share(most: usize) -> usize {
+    const PARTS: u64 = 6;
+    let part = limit()
+        .ok()
+        .and_then(|limit| usize::try_from(limit.rlim_cur / PARTS).ok());
+    part.map_or(most, |part| part.clamp(1, most))
+}
+
+fn limit() -> io::Result<libc::rlimit> {
     let mut limit = libc::rlimit {
         rlim_cur: 0,
         rlim_max: 0,
     };
     // SAFETY: the call fills the structure.
     succeeded(unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit) })?;
+    Ok(limit)
+}
+
+fn raised() -> io::Result<u64> {
+    let mut limit = limit()?;
     limit.rlim_cur = limit.rlim_max;
     // SAFETY: the call only reads the structure.
     succeeded(unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const limit) })?;

@@ -4,10 +4,7 @@ use std::{io, net::TcpListener, os::unix::net::UnixListener, time::Duration};
 
 use anyhow::Context;
 use tokio::sync::{mpsc, watch};
-use tokio_stream::{
-    StreamExt as _,
-    wrappers::{ReceiverStream, UnixListenerStream},
-};
+use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
 use tonic::{service::Routes, transport::Server};
 use tracing::error;
 use weir_console::Recorder;
@@ -19,6 +16,7 @@ use weir_coord::{
 use weir_proto::tunnel::CONNECTION_WINDOW_BYTES;
 use weir_tls::Connection;
 
+use super::descriptors;
 use crate::{
     backup::BackupsService,
     bans::{Bans, BansService},
@@ -32,7 +30,7 @@ use crate::{
         gate::{
             EndpointsService, ExperimentFeedService, GateRelay, Leases, TokensService, Tunnels,
         },
-        http,
+        http, local,
         locks::LocksService,
         offenders::OffendersService,
         questions::QuestionsService,
@@ -52,6 +50,10 @@ const MAX_CONCURRENT_REQUESTS: u32 = 32;
 /// Maximum number of requests that may arrive at once with their cancellations, before the connection is closed. A link
 /// that heals delivers those of several seconds.
 const MAX_ABANDONED_REQUESTS: usize = 256;
+/// Maximum number of connections to the socket for operators. [`local::incoming`] says what happens to further ones.
+const MAX_OPERATORS: usize = 256;
+/// The same for each other local socket. Every holder of a lock, and every registered service, keeps a connection.
+const MAX_LOCAL_CLIENTS: usize = 2_048;
 
 /// One thread is enough: a tick takes microseconds, and nothing may run concurrently. The threads for name
 /// resolution and for large requests are started later, so they have the same privileges.
@@ -100,7 +102,7 @@ pub(super) fn serve_locally(
             .add_service(AdminService::server(request_sender, security))
             .add_service(RegionsService::server(copy.clone()))
             .add_service(RequestsService::server(copy));
-        let incoming = UnixListenerStream::new(listener);
+        let incoming = local::incoming(listener, "operators", descriptors::share(MAX_OPERATORS));
         if let Err(error) = admin.serve_with_incoming(incoming).await {
             error!(%error, "the service for operators has failed");
         }
@@ -113,7 +115,7 @@ pub(super) fn serve_locks(listener: UnixListener, locks: LocksService) -> anyhow
     let listener = tokio::net::UnixListener::from_std(listener).context("socket for locks")?;
     tokio::spawn(async move {
         let service = Server::builder().add_service(locks.server());
-        let incoming = UnixListenerStream::new(listener);
+        let incoming = local::incoming(listener, "locks", descriptors::share(MAX_LOCAL_CLIENTS));
         if let Err(error) = service.serve_with_incoming(incoming).await {
             error!(%error, "the service of locks has failed");
         }
@@ -150,7 +152,7 @@ pub(super) fn serve_gates(
         .add_service(TokensService::for_gates(copy.world(), leases.tunnels()))
         .add_service(FeedService::server(copy, bans, old_gates.clone()));
     tokio::spawn(async move {
-        let incoming = UnixListenerStream::new(listener);
+        let incoming = local::incoming(listener, "gates", descriptors::share(MAX_LOCAL_CLIENTS));
         if let Err(error) = services.serve_with_incoming(incoming).await {
             error!(%error, "the service for gates has failed");
         }
@@ -176,10 +178,9 @@ pub(super) fn serve_registries(
             advertise,
         ));
         tokio::spawn(async move {
-            if let Err(error) = service
-                .serve_with_incoming(UnixListenerStream::new(listener))
-                .await
-            {
+            let incoming =
+                local::incoming(listener, "services", descriptors::share(MAX_LOCAL_CLIENTS));
+            if let Err(error) = service.serve_with_incoming(incoming).await {
                 error!(%error, "the service of registrations has failed");
             }
         });
