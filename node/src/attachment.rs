@@ -98,6 +98,9 @@ impl Attachments {
     /// [`AttachmentError`] if only a new start can attach the program everywhere. A removed program is an error
     /// at the second check only, so that metrics and health can show it first.
     pub fn check(&mut self) -> Result<(), AttachmentError> {
+        if let Some(coverage) = &mut self.coverage {
+            coverage.check_traffic();
+        }
         let states = self.states();
         self.report(&states);
         let was_detached = self.is_detached;

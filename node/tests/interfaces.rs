@@ -2,6 +2,8 @@
 
 use std::{
     fs,
+    io::Read as _,
+    os::unix::net::UnixStream,
     path::PathBuf,
     process::Command,
     time::{Duration, Instant},
@@ -10,7 +12,7 @@ use std::{
 use weir_proto::admin::v1::{ApplyRequest, Interface, StatusRequest};
 use weir_testkit::{Ran, http, wait_until};
 
-use crate::daemon_support::{Daemon, Host, ask};
+use crate::daemon_support::{Daemon, Host, ask, default_account};
 
 const LIMITS: &str = "version = 1\n[[limit]]\nname = \"udp\"\nproto = \"udp\"\n\
                       ports = [9999]\nrate = \"10 packets/s\"\nburst = \"20 packets\"\n";
@@ -367,4 +369,65 @@ fn a_run_names_the_interfaces_that_a_killed_one_has_left_with_limits() {
     killed.ended();
     wait_until("its child has ended", || host.processes().is_empty());
     start("eth1").wait_for_log("eth0 still has the limits of a run that was killed");
+}
+
+#[test]
+fn a_daemon_without_descriptors_goes_on_enforcing_and_serves_again() {
+    let alone = Alone::on("\"eth0\"", |_| {});
+    let limit_files = |most: &str| {
+        let process = alone.daemon().process().to_string();
+        // Only the daemon's own user needs no capability for that.
+        let (user, group) = default_account();
+        let ids = [format!("--reuid={user}"), format!("--regid={group}")];
+        let limit = format!("--nofile={most}:");
+        run(
+            "setpriv",
+            &[
+                &ids[0],
+                &ids[1],
+                "--clear-groups",
+                "prlimit",
+                "--pid",
+                &process,
+                &limit,
+            ],
+        );
+    };
+    limit_files("3");
+    let _waiting = UnixStream::connect(alone.host.path("node.sock")).unwrap();
+    alone.daemon().wait_for_log("cannot accept a connection");
+    wait_until("two checks of the interfaces", || {
+        alone
+            .daemon()
+            .log()
+            .matches("cannot read which program")
+            .count()
+            >= 2
+    });
+    alone.assert_limited();
+    limit_files("1024");
+    assert_eq!(alone.interfaces(), [("eth0".to_owned(), true)]);
+    assert!(!alone.daemon().log().contains("missing"));
+}
+
+#[test]
+fn connections_to_a_local_socket_leave_descriptors_to_the_daemon() {
+    let host = Host::new();
+    let config = host.node_file("[coordinator]\nkind = \"embedded\"\n");
+    let mut command = host.command_within(&["prlimit", "--nofile=300:300"]);
+    command.arg("--config").arg(config);
+    let daemon = host.start_command(command);
+    daemon.wait_for_log("enforcing");
+    let connect = |_| UnixStream::connect(host.path("node.sock")).unwrap();
+    let connections = Vec::from_iter((0..100).map(connect));
+    // The daemon greets a connection that it serves, and closes the others.
+    let is_served = |mut connection: &UnixStream| connection.read(&mut [0]).unwrap() == 1;
+    assert_eq!(connections.iter().filter(|one| is_served(one)).count(), 50);
+    daemon.wait_for_log("the socket for operators has 50 connections");
+    drop(connections);
+    wait_until("a command is served", || is_served(&connect(0)));
+    ask(&host, async |mut client| {
+        client.status(StatusRequest {}).await
+    })
+    .unwrap();
 }

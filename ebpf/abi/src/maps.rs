@@ -153,6 +153,11 @@ pub const KEY_LINE_MASK: &str = "KEY_LINE_MASK";
 pub const KNOWN_LINE_MASK: &str = "KNOWN_LINE_MASK";
 /// The array of one global (u32): no higher port has entries in [`MANAGEMENT_PORTS`].
 pub const HIGHEST_MANAGEMENT_PORT: &str = ".data.management";
+/// The array of one global (u64): the [bits](interface_bit) of the interfaces on which no packet has reached the program
+/// since the daemon set them.
+pub const UNSEEN_INTERFACES: &str = ".data.unseen";
+/// Index of an interface → 1 (u32), for the interfaces whose own packets are the decrypted ones of IPsec.
+pub const IPSEC_INTERFACES: &str = "IPSEC_INTERFACES";
 /// The read-only global (`[u32; 2]`): the first and the last port that the kernel gives to sockets without one.
 pub const EPHEMERAL_PORTS: &str = "EPHEMERAL_PORTS";
 /// The read-only global (u32): number of entries of [`CHAIN`] that packets try.
@@ -163,6 +168,8 @@ pub const PACKET_FLAGS_OFFSET: &str = "PACKET_FLAGS_OFFSET";
 /// Number of the helper function that returns this record. The loader replaces the call by one of a
 /// kernel function, whose number differs between kernels. Without that function, no packet gets there.
 pub const CAST_TO_RECORD: i32 = 0x5745_4952;
+/// The same for `bpf_skb_get_xfrm_state`. A kernel without IPsec lacks that, and gets an instruction that returns an error.
+pub const READ_IPSEC_STATE: i32 = 0x5745_4953;
 
 /// The program for XDP. It is pinned under this name also if it is one of the next two.
 pub const XDP_PROGRAM: &str = "weir_xdp";
@@ -238,7 +245,7 @@ pub const DATAGRAMS: usize = 8_192;
 pub const MAX_OWN_CONNECTIONS: usize = 16_384;
 /// The same for [`INSIDE_CONNECTIONS`].
 pub const MAX_INSIDE_CONNECTIONS: usize = 65_536;
-/// Maximum number of interfaces in [`INSIDE`], and in [`MERGING`]. Further ones are left out, with an error.
+/// Maximum number of interfaces in each of [`INSIDE`], [`MERGING`] and [`IPSEC_INTERFACES`]. Further ones are left out, with an error.
 pub const MAX_MARKED_INTERFACES: usize = 4_096;
 /// Maximum of [`CHAIN_LENGTH`]. A packet may make 33 tail calls, and older kernels count those to empty entries.
 pub const MAX_CHAIN_LENGTH: usize = 32;
@@ -262,6 +269,13 @@ pub const SYN_CELLS: usize = 65_536;
 #[must_use]
 pub const fn arm_index(split: u32, arm: u32) -> u32 {
     split * ARMS_PER_SPLIT as u32 + arm
+}
+
+/// Returns the bit of an interface in [`UNSEEN_INTERFACES`]. Indexes that differ by a multiple of 64 share one.
+#[inline(always)]
+#[must_use]
+pub const fn interface_bit(index: u32) -> u64 {
+    1 << (u64::BITS - 1) >> (index % u64::BITS)
 }
 
 /// Returns the index of a protocol in [`MANAGEMENT_PORTS`].

@@ -174,7 +174,7 @@ pub enum LoadError {
     },
     /// The driver would not accept an XDP program, by its known demands.
     #[error(
-        "interface {interface} would refuse a native XDP program: {obstacles}; {WITHOUT_NATIVE}"
+        "interface {interface} cannot have a native XDP program: {obstacles}; {WITHOUT_NATIVE}"
     )]
     NativeUnsupported {
         /// The interface.
@@ -346,6 +346,7 @@ impl LoadError {
                 | Self::NoEthernetHeader { .. }
                 | Self::MergedBelow { .. }
                 | Self::NativeRefused { .. }
+                | Self::NativeUnsupported { .. }
                 | Self::NoTc { .. }
                 | Self::AttachRefused { .. }
                 | Self::CannotDetach { .. }

@@ -11,6 +11,7 @@ mod ban_maps;
 mod ban_queue;
 mod bans;
 mod batch;
+mod calls;
 mod chain;
 mod compile;
 mod counters;

@@ -14,7 +14,7 @@ use crate::{
     dataplane::Dataplane,
     error::{LoadError, file_error, refused},
     handover::{self, Predecessor},
-    hooks::{self, Attacher, Coverage, Interface, Targets, groups},
+    hooks::{self, Attacher, Coverage, Interface, Sightings, Targets, groups},
     management_maps::Change,
     maps::Maps,
     memory,
@@ -57,7 +57,7 @@ pub fn load(options: &LoadOptions) -> Result<Dataplane, LoadError> {
         allow_list: None,
     };
     let damage = object::check_shapes(&own, options.sizes).err();
-    let (mut dataplane, interfaces) = if let Some(damage) = damage {
+    let (mut dataplane, interfaces, sightings) = if let Some(damage) = damage {
         loading.renew(&group, damage)?
     } else if own.exists() {
         loading.adopt()?
@@ -69,7 +69,9 @@ pub fn load(options: &LoadOptions) -> Result<Dataplane, LoadError> {
     if let Some(owner) = &options.owner {
         own.set_owner(owner)?;
     }
-    dataplane.coverage = Some(Coverage::new(options, targets, interfaces, &own)?);
+    dataplane.coverage = Some(Coverage::new(
+        options, targets, interfaces, sightings, &own,
+    )?);
     dataplane.lock = Some(group);
     Ok(dataplane)
 }
@@ -143,7 +145,7 @@ struct Loading<'a> {
 }
 
 /// A data plane, and its interfaces.
-type Loaded = (Dataplane, Vec<Interface>);
+type Loaded = (Dataplane, Vec<Interface>, Sightings);
 
 impl Loading<'_> {
     /// Loads a data plane where none is pinned.
@@ -264,6 +266,8 @@ impl Loading<'_> {
         self.undo.push(move || drop(all.remove_all()));
         let mut object = Object::load(next, self.options, &mut self.undo)?;
         object.sweep_new_table(next, self.options.sizes)?;
+        // A handover moves the links before the programs are attached anew.
+        hooks::mark_ipsec(&object, self.targets)?;
         for place in places {
             object.program(*place)?;
         }
@@ -319,10 +323,11 @@ impl Loading<'_> {
             .programs()
             .duplicate()
             .map_err(|source| refused("the programs", source))?;
-        Ok((dataplane, interfaces))
+        Ok((dataplane, interfaces, Sightings::open(&object)?))
     }
 
     fn attach_with(&self, object: &mut Object) -> Result<Vec<Interface>, LoadError> {
+        hooks::mark_ipsec(object, self.targets)?;
         // Tests and benchmarks run frames through a program that is not attached.
         if self.options.interfaces.is_empty() {
             object.program(Place::of(
@@ -360,7 +365,7 @@ pub fn detach(bpffs: &Path, group: &str) -> Result<Vec<String>, LoadError> {
     let mut limiters = pins::attachments_of(bpffs, group);
     limiters.retain(|one| one.place != Place::Egress);
     limiters.iter().try_for_each(hooks::check_removable)?;
-    let name = |one: &Attachment| hooks::interface_name(one.interface);
+    let name = |one: &Attachment| hooks::name_or_index(one.interface);
     let interfaces = Vec::from_iter(limiters.iter().filter_map(name).collect::<BTreeSet<_>>());
     for directory in locked.directories()? {
         if has_chain(&directory) {

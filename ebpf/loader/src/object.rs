@@ -15,6 +15,7 @@ use weir_abi::{SweepRequest, bytes_of, maps};
 
 use crate::{
     attachment::Place,
+    calls::linked_object,
     error::{LoadError, file_error, refused},
     kernel_types::PacketRecord,
     management::AllowList,
@@ -22,7 +23,7 @@ use crate::{
     memory,
     options::{Chain, Clock, LoadOptions, Sizes},
     pins::PinDirectory,
-    programs::{Programs, ephemeral_ports},
+    programs::{INTERFACE_MAPS, Programs, ephemeral_ports},
     shape::shape,
     sys,
     typed::typed,
@@ -34,6 +35,8 @@ pub(crate) struct Object {
     programs: Programs,
     /// Their [`management_maps::MAPS`].
     allow_list: [OwnedFd; 4],
+    /// Their [`INTERFACE_MAPS`].
+    interfaces: [OwnedFd; 2],
     /// `None` for the programs of an earlier daemon.
     unloaded: Option<Unloaded>,
     test_clock: Option<Array<MapData, u64>>,
@@ -59,7 +62,8 @@ impl Object {
             sweep: load_program(&mut object, maps::SWEEP_PROGRAM)?,
             attachable: Default::default(),
         };
-        let allow_list = allow_list(&object)?;
+        let allow_list = own_maps(management_maps::MAPS, |name, _| descriptor(&object, name))?;
+        let interfaces = own_maps(INTERFACE_MAPS, |name, _| descriptor(&object, name))?;
         ManagementMaps::open(&allow_list)?.write(&AllowList::of(options).compile()?)?;
         let test_clock = match options.clock {
             Clock::Boot => None,
@@ -73,6 +77,7 @@ impl Object {
         Ok(Self {
             programs,
             allow_list,
+            interfaces,
             unloaded: Some(Unloaded { object, xdp }),
             test_clock,
         })
@@ -100,12 +105,14 @@ impl Object {
     /// Returns the programs that an earlier daemon loaded, if this one would load the same.
     pub(crate) fn pinned(pins: &PinDirectory, options: &LoadOptions) -> Option<Self> {
         let programs = Programs::pinned(pins, options)?;
-        let [ports, bound, v4, v6] =
-            management_maps::MAPS.map(|(_, pin)| sys::open_pinned(&pins.pin(pin)).ok());
+        let open = |name: &str, pin: &str| {
+            sys::open_pinned(&pins.pin(pin)).map_err(|source| refused(name, source))
+        };
         let fits = |name: &str| check_shape(name, options.sizes, &pins.pin(name)).is_ok();
         maps::PINNED.iter().all(|name| fits(name)).then_some(Self {
             programs,
-            allow_list: [ports?, bound?, v4?, v6?],
+            allow_list: own_maps(management_maps::MAPS, open).ok()?,
+            interfaces: own_maps(INTERFACE_MAPS, open).ok()?,
             unloaded: None,
             test_clock: None,
         })
@@ -125,9 +132,20 @@ impl Object {
         Ok(ManagementMaps::open(&self.allow_list)?.into_sources())
     }
 
-    /// Pins the programs with their allow-list, for the next start.
+    /// Opens one of the [`INTERFACE_MAPS`].
+    pub(crate) fn interface_map(&self, name: &str) -> Result<MapData, LoadError> {
+        let mut all = INTERFACE_MAPS.iter().zip(&self.interfaces);
+        let (_, map) = all
+            .find(|((one, _), _)| *one == name)
+            .ok_or_else(|| absent(name))?;
+        let map = map.try_clone().map_err(|source| refused(name, source))?;
+        MapData::from_fd(map).map_err(|source| refused(name, source))
+    }
+
+    /// Pins the programs with their own maps, for the next start.
     pub(crate) fn pin(&self, pins: &PinDirectory, options: &LoadOptions) -> Result<(), LoadError> {
-        for ((_, name), map) in management_maps::MAPS.iter().zip(&self.allow_list) {
+        let allow_list = management_maps::MAPS.iter().zip(&self.allow_list);
+        for ((_, name), map) in allow_list.chain(INTERFACE_MAPS.iter().zip(&self.interfaces)) {
             pins.replace_pin(name, map.as_fd())?;
         }
         self.programs.pin(pins, options)
@@ -215,30 +233,11 @@ fn load_object(
         loader.map_pin_path(name, path);
     }
     let object = loader
-        .load(&with_cast(record))
+        .load(&linked_object(record))
         .map_err(|source| refused("the maps", source))?;
     // aya does not check the shapes of existing maps.
     check_shapes(pins, options.sizes)?;
     Ok(object)
-}
-
-/// Returns the object, with the number of the running kernel's function for the packet's record.
-fn with_cast(record: Option<PacketRecord>) -> Vec<u8> {
-    const INSTRUCTION: usize = 8;
-    /// The instruction `call`, whose second byte selects a helper function or a kernel function.
-    const CALL: [u8; 4] = [0x85, 0, 0, 0];
-    const CALL_KERNEL_FUNCTION: [u8; 4] = [0x85, 0x20, 0, 0];
-    let mut object = weir_object::OBJECT.to_vec();
-    if let Some(record) = record {
-        for instruction in object.chunks_exact_mut(INSTRUCTION) {
-            let (call, number) = instruction.split_at_mut(CALL.len());
-            if call == CALL && number == maps::CAST_TO_RECORD.to_le_bytes() {
-                call.copy_from_slice(&CALL_KERNEL_FUNCTION);
-                number.copy_from_slice(&record.cast.to_le_bytes());
-            }
-        }
-    }
-    object
 }
 
 /// Checks that the pinned maps have the shapes that this version's object creates.
@@ -277,31 +276,31 @@ fn sweep_all(program: BorrowedFd<'_>, sizes: Sizes) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns the maps of the allow-list.
-fn allow_list(object: &Ebpf) -> Result<[OwnedFd; 4], LoadError> {
-    let [ports, bound, v4, v6] = management_maps::MAPS.map(|(name, _)| {
-        let map = open(object, name)?;
-        map.fd()
-            .as_fd()
-            .try_clone_to_owned()
-            .map_err(|source| refused(name, source))
-    });
-    Ok([ports?, bound?, v4?, v6?])
+/// Opens maps by their names and the names of their pins.
+fn own_maps<const N: usize>(
+    names: [(&str, &str); N],
+    open: impl Fn(&str, &str) -> Result<OwnedFd, LoadError>,
+) -> Result<[OwnedFd; N], LoadError> {
+    let opened: Result<Vec<_>, _> = names.iter().map(|(name, pin)| open(name, pin)).collect();
+    Ok(opened?.try_into().expect("one map for each name"))
 }
 
-/// Opens an array or a trie of the object again. The object must keep its own descriptor, since the programs that are
-/// not loaded yet contain that number.
-fn open(object: &Ebpf, name: &str) -> Result<MapData, LoadError> {
-    let Some(Map::Array(data) | Map::LpmTrie(data)) = object.map(name) else {
+/// Opens a map of the object again. The object must keep its own descriptor, since the programs that are not loaded yet
+/// contain that number.
+fn descriptor(object: &Ebpf, name: &str) -> Result<OwnedFd, LoadError> {
+    let Some(Map::Array(data) | Map::LpmTrie(data) | Map::HashMap(data)) = object.map(name) else {
         return Err(absent(name));
     };
     let fd = data.fd().as_fd().try_clone_to_owned();
-    MapData::from_fd(fd.map_err(|source| refused(name, source))?)
-        .map_err(|source| refused(name, source))
+    fd.map_err(|source| refused(name, source))
 }
 
 fn open_array<V: aya::Pod>(object: &Ebpf, name: &str) -> Result<Array<MapData, V>, LoadError> {
-    typed(name, Map::Array(open(object, name)?))
+    let data = MapData::from_fd(descriptor(object, name)?);
+    typed(
+        name,
+        Map::Array(data.map_err(|source| refused(name, source))?),
+    )
 }
 
 fn load_program(object: &mut Ebpf, name: &str) -> Result<OwnedFd, LoadError> {

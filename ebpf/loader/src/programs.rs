@@ -34,6 +34,12 @@ pub(crate) struct Programs {
     pub(crate) attachable: [Option<OwnedFd>; Place::ALL.len()],
 }
 
+/// The maps about interfaces, each with the name of its pin. Like those of the allow-list, every load has its own.
+pub(crate) const INTERFACE_MAPS: [(&str, &str); 2] = [
+    (maps::UNSEEN_INTERFACES, "interfaces-unseen"),
+    (maps::IPSEC_INTERFACES, "interfaces-ipsec"),
+];
+
 /// The name of the symbolic link.
 const LOADED: &str = "loaded";
 
@@ -135,7 +141,8 @@ impl Programs {
         }
         let names = maps::PINNED
             .into_iter()
-            .chain(management_maps::MAPS.map(|(_, pin)| pin));
+            .chain(management_maps::MAPS.map(|(_, pin)| pin))
+            .chain(INTERFACE_MAPS.map(|(_, pin)| pin));
         let paths = Vec::from_iter(names.map(|name| pins.pin(name)));
         for path in paths.iter().chain(chain.as_ref().map(|chain| &chain.path)) {
             let id = sys::info::<sys::MapInfo>(sys::open_pinned_read_only(path)?.as_fd())?.id;

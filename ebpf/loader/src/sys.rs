@@ -357,6 +357,21 @@ pub(crate) struct Instruction {
 pub(crate) fn accepts_xdp(instructions: &[Instruction], has_frags: bool) -> bool {
     const XDP: u32 = 6;
     const HAS_FRAGS: u32 = 1 << 5;
+    accepts(
+        instructions,
+        XDP,
+        ATTACH_XDP,
+        if has_frags { HAS_FRAGS } else { 0 },
+    )
+}
+
+/// The same for a tc program.
+pub(crate) fn accepts_tc(instructions: &[Instruction]) -> bool {
+    const CLASSIFIER: u32 = 3;
+    accepts(instructions, CLASSIFIER, 0, 0)
+}
+
+fn accepts(instructions: &[Instruction], kind: u32, attach_type: u32, flags: u32) -> bool {
     const CLEAR_RESULT: u8 = 0xb7;
     const EXIT: u8 = 0x95;
     #[repr(C)]
@@ -379,12 +394,12 @@ pub(crate) fn accepts_xdp(instructions: &[Instruction], has_frags: bool) -> bool
     });
     let program = [instructions, &end].concat();
     let attributes = Attributes {
-        kind: XDP,
+        kind,
         count: program.len() as u32,
         instructions: program.as_ptr() as u64,
         licence: c"Dual MIT/GPL".as_ptr() as u64,
-        flags: if has_frags { HAS_FRAGS } else { 0 },
-        attach_type: ATTACH_XDP,
+        flags,
+        attach_type,
         ..Attributes::default()
     };
     bpf_fd(BPF_PROG_LOAD, &attributes).is_ok()

@@ -158,3 +158,41 @@ fn a_chain_of_another_kind_is_refused_with_its_kind() {
         }
     });
 }
+
+#[test]
+fn an_interface_whose_packets_miss_the_program_is_a_problem_beside_a_busy_one() {
+    TestHost::run(|host| {
+        host.wire("near", "far");
+        host.wire("busy", "sender");
+        host.wire("idle", "silent");
+        let bpffs = mount(host);
+        pin_program(&host.bpffs().join("other"), DROP);
+        sh(&format!("ip link set near xdpdrv pinned {bpffs}/other"));
+        let options = host.options_in(AttachMode::Auto, &["near", "busy", "idle"]);
+        let mut dataplane = host.enforce(&options, SEVEN);
+        let mut coverage = dataplane.take_coverage().unwrap();
+        let senders = ["far", "sender"].map(Wire::open);
+        let mut problems_after_traffic = || {
+            let received = || dataplane.totals().unwrap().received.packets;
+            let before = received();
+            for sender in &senders {
+                (0..20).for_each(|_| sender.send(&udp(5_000)));
+            }
+            wait_for("the frames of `busy`", || received() >= before + 20);
+            coverage.check_traffic();
+            coverage.problems()
+        };
+        wait_for("a problem", || !problems_after_traffic().is_empty());
+        assert_eq!(
+            problems_after_traffic(),
+            [
+                "near receives packets, but none reaches the limits: another program or filter takes them first"
+            ]
+        );
+        sh("ip link set near xdpdrv off");
+        wait_for("its end", || problems_after_traffic().is_empty());
+        for _ in 0..5 {
+            assert_eq!(problems_after_traffic(), [""; 0]);
+        }
+    });
+}

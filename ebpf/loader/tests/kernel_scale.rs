@@ -160,8 +160,11 @@ fn pinned_bytes(directory: &std::path::Path) -> u64 {
             sum += pinned_bytes(&path);
             continue;
         }
-        // The allow-list belongs to the programs, and has the same size with any policy.
-        if path.to_string_lossy().contains("/management-") {
+        // These maps belong to the programs, and have the same size with any policy.
+        if ["/management-", "/interfaces-"]
+            .iter()
+            .any(|start| path.to_string_lossy().contains(start))
+        {
             continue;
         }
         let output = Command::new("bpftool")

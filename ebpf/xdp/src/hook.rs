@@ -7,6 +7,7 @@ use weir_limiter::{Frame as _, Merging, Origin, Parsed};
 use crate::{
     context::{Context, FROM_HOST, FROM_INSIDE},
     environment::{Surroundings, global::with_state},
+    sighting,
 };
 
 /// Implements [`GlobalFunctions`](crate::context::GlobalFunctions) for a type of context. The prefix keeps the names of
@@ -59,6 +60,10 @@ pub(crate) fn decide<C: Context>(context: C) -> u32 {
 
 #[inline(always)]
 pub(crate) fn fast_path<C: Context>(context: C) -> u32 {
+    sighting::record(context.interface());
+    if context.has_passed_before() {
+        return C::PASS;
+    }
     let reason = weir_limiter::decide_fast(&Surroundings { context }, || context.regular());
     let Some(reason) = reason else {
         // Without a block of its own, this result would be set before each branch that leads here.

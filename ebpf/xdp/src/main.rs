@@ -19,6 +19,7 @@ mod hook;
 mod kernel_memory;
 mod maps;
 mod requests;
+mod sighting;
 mod sockets;
 mod tc;
 mod xdp;

@@ -121,6 +121,9 @@ pub(crate) static INSIDE: HashMap<u32, u32, MAX_MARKED_INTERFACES, SPARSE> = Has
 #[btf_map]
 pub(crate) static MERGING: HashMap<u32, u32, MAX_MARKED_INTERFACES, SPARSE> = HashMap::new();
 #[btf_map]
+pub(crate) static IPSEC_INTERFACES: HashMap<u32, u32, MAX_MARKED_INTERFACES, SPARSE> =
+    HashMap::new();
+#[btf_map]
 pub(crate) static CHAIN: ProgramArray<MAX_CHAIN_LENGTH> = ProgramArray::new();
 #[btf_map]
 pub(crate) static MANAGEMENT_PORTS: Array<u32, { MANAGEMENT_INDEXES }> = Array::new();
@@ -168,6 +171,10 @@ pub(crate) static KNOWN_LINE_MASK: Global<u32> = Global::new(KNOWN_LINES - 1);
 #[unsafe(no_mangle)]
 #[unsafe(link_section = ".data.management")]
 pub(crate) static HIGHEST_MANAGEMENT_PORT: Global<u32> = Global::new(u16::MAX as u32);
+/// See `weir_abi::maps::UNSEEN_INTERFACES`.
+#[unsafe(no_mangle)]
+#[unsafe(link_section = ".data.unseen")]
+pub(crate) static mut UNSEEN_INTERFACES: u64 = 0;
 /// See `weir_abi::maps::EPHEMERAL_PORTS`.
 #[unsafe(no_mangle)]
 pub(crate) static EPHEMERAL_PORTS: Global<[u32; 2]> = Global::new([0; 2]);

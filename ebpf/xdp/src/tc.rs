@@ -4,10 +4,12 @@
 //! the outer headers that a tunnel has left behind, and the kernel has removed the first VLAN tag. So the frame is put
 //! together from the kernel's own view: its protocol, and the bytes from its network header on.
 
-use core::hint::cold_path;
+use core::{hint::cold_path, mem::MaybeUninit};
 
 use aya_ebpf::{
-    bindings::{__sk_buff, TC_ACT_SHOT, TC_ACT_UNSPEC, bpf_hdr_start_off::BPF_HDR_START_NET},
+    bindings::{
+        __sk_buff, TC_ACT_SHOT, TC_ACT_UNSPEC, bpf_hdr_start_off::BPF_HDR_START_NET, bpf_xfrm_state,
+    },
     helpers::generated::{bpf_skb_load_bytes, bpf_skb_load_bytes_relative},
 };
 use weir_limiter::{Frame as _, Merging, Packet, Parsed};
@@ -19,6 +21,7 @@ use crate::{
     },
     estimate::{USUAL_BYTES, estimate_merging},
     hook::global_functions,
+    maps,
 };
 
 /// The kernel keeps the offset of the network header in 16 bits.
@@ -33,13 +36,29 @@ impl Context for *mut __sk_buff {
     const DROP: u32 = TC_ACT_SHOT.cast_unsigned();
 
     #[inline(always)]
+    fn interface(self) -> u32 {
+        // SAFETY: the context is the one that the kernel handed to the program.
+        unsafe { (*self).ifindex }
+    }
+
+    /// IPsec hands a decrypted packet to the interface that has received the encrypted one, behind native XDP but before
+    /// tc. With an interface of its own, it hands the packet to that.
+    #[inline(always)]
+    fn has_passed_before(self) -> bool {
+        is_decrypted(self) && maps::IPSEC_INTERFACES.get_ptr(self.interface()).is_none()
+    }
+
+    #[inline(always)]
     fn regular(self) -> Option<LinearFrame> {
         // SAFETY: the context is the one that the kernel handed to the program.
         let buffer = unsafe { &*self };
-        if buffer.gso_size != 0 || buffer.len > USUAL_BYTES || !has_ethernet_length(self) {
+        let [data, data_end] = linear_part(self);
+        if buffer.gso_size != 0
+            || buffer.len > USUAL_BYTES
+            || !has_ethernet_length(self, data_end - data)
+        {
             return None;
         }
-        let [data, data_end] = linear_part(self);
         let frame = LinearFrame::part(data, data_end, buffer.len, buffer.vlan_present);
         let protocol = u16::from_be(buffer.protocol as u16);
         (frame.half(ETHERTYPE)? == protocol).then_some(frame)
@@ -86,18 +105,38 @@ impl Context for *mut __sk_buff {
     }
 }
 
+/// Returns true if IPsec has authenticated the packet. No sender can set that state.
+#[inline(always)]
+fn is_decrypted(context: *mut __sk_buff) -> bool {
+    let mut state = MaybeUninit::<bpf_xfrm_state>::uninit();
+    // SAFETY: the loader replaces the call by one of `bpf_skb_get_xfrm_state`, which fills the state.
+    unsafe {
+        let read: unsafe extern "C" fn(*mut __sk_buff, u32, *mut bpf_xfrm_state, u32, u64) -> i64 =
+            core::mem::transmute(weir_abi::maps::READ_IPSEC_STATE as usize);
+        read(
+            context,
+            0,
+            state.as_mut_ptr(),
+            size_of_val(&state) as u32,
+            0,
+        ) == 0
+    }
+}
+
 /// Returns the number of bytes before the network header. The context lacks it, and the content of a packet must not
 /// decide it. But a read relative to that header succeeds exactly up to the end of the linear part, so a binary search
 /// finds it. It is a [global function](crate::environment::global).
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn weir_network_offset(context: *mut __sk_buff) -> u32 {
-    if has_ethernet_length(context) {
+    let [data, data_end] = linear_part(context);
+    let linear = data_end - data;
+    if has_ethernet_length(context, linear) {
         return ETHERNET_BYTES as u32;
     }
     cold_path();
     let mut offset = 0;
-    let is_usual = network_begins_by(context, (1 << USUAL_OFFSET_BITS) - 1);
+    let is_usual = network_begins_by(context, linear, (1 << USUAL_OFFSET_BITS) - 1);
     for bit in (0..if is_usual {
         USUAL_OFFSET_BITS
     } else {
@@ -106,7 +145,7 @@ extern "C" fn weir_network_offset(context: *mut __sk_buff) -> u32 {
         .rev()
     {
         let next = offset + (1 << bit);
-        if !network_begins_by(context, next - 1) {
+        if !network_begins_by(context, linear, next - 1) {
             offset = next;
         }
     }
@@ -115,16 +154,15 @@ extern "C" fn weir_network_offset(context: *mut __sk_buff) -> u32 {
 
 /// Returns true if the network header begins after exactly as many bytes as an Ethernet header has.
 #[inline(always)]
-fn has_ethernet_length(context: *mut __sk_buff) -> bool {
+fn has_ethernet_length(context: *mut __sk_buff, linear: usize) -> bool {
     let bytes = ETHERNET_BYTES as u32;
-    network_begins_by(context, bytes) && !network_begins_by(context, bytes - 1)
+    network_begins_by(context, linear, bytes) && !network_begins_by(context, linear, bytes - 1)
 }
 
-/// Returns true if at most `offset` bytes come before the network header.
+/// Returns true if at most `offset` bytes come before the network header, in a linear part of this length.
 #[inline(always)]
-fn network_begins_by(context: *mut __sk_buff, offset: u32) -> bool {
-    let [data, data_end] = linear_part(context);
-    let Some(last) = ((data_end - data) as u32).checked_sub(offset + 1) else {
+fn network_begins_by(context: *mut __sk_buff, linear: usize, offset: u32) -> bool {
+    let Some(last) = (linear as u32).checked_sub(offset + 1) else {
         return true;
     };
     load_from_network::<1>(context, last).is_some()
@@ -136,13 +174,14 @@ pub(crate) fn load_from_network<const N: usize>(
     context: *mut __sk_buff,
     offset: u32,
 ) -> Option<[u8; N]> {
-    let mut bytes = [0; N];
+    let mut bytes = MaybeUninit::<[u8; N]>::uninit();
     let to = bytes.as_mut_ptr().cast();
     // SAFETY: the context is the packet's, and the buffer has room for as many.
     let result = unsafe {
         bpf_skb_load_bytes_relative(context.cast(), offset, to, N as u32, BPF_HDR_START_NET)
     };
-    (result == 0).then_some(bytes)
+    // SAFETY: the call fills the buffer, also if it fails.
+    (result == 0).then(|| unsafe { bytes.assume_init() })
 }
 
 /// Returns the start and the end of the bytes that can be read directly.

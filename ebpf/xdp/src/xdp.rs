@@ -26,6 +26,17 @@ impl Context for *mut xdp_md {
     const DROP: u32 = xdp_action::XDP_DROP;
 
     #[inline(always)]
+    fn interface(self) -> u32 {
+        // SAFETY: the context is the one that the kernel handed to the program.
+        unsafe { (*self).ingress_ifindex }
+    }
+
+    #[inline(always)]
+    fn has_passed_before(self) -> bool {
+        false
+    }
+
+    #[inline(always)]
     fn regular(self) -> Option<LinearFrame> {
         if may_have_fragments(self) {
             cold_path();
@@ -55,8 +66,7 @@ impl Context for *mut xdp_md {
         let mut merging = None;
         if length > USUAL_BYTES {
             cold_path();
-            // SAFETY: the context is the one that the kernel handed to the program.
-            merging = estimate_merging(self.cast(), unsafe { (*self).ingress_ifindex }, length);
+            merging = estimate_merging(self.cast(), self.interface(), length);
         }
         if linear >= length && merging.is_none() {
             let frame = LinearFrame::whole(context.data(), context.data_end());

@@ -102,8 +102,9 @@ impl Runner {
             kernel.now += self.interval;
             kernel.memory.writes = Writes::default();
             let data = kernel.memory.add(&frame) as u32;
-            let bounds = [data, data + frame.len() as u32].map(u32::to_le_bytes);
-            let context = kernel.memory.add(bounds.as_flattened());
+            // The first fields of `struct xdp_md`, up to the index of the interface.
+            let fields = [data, data + frame.len() as u32, data, 0].map(u32::to_le_bytes);
+            let context = kernel.memory.add(fields.as_flattened());
             let (result, steps) = self.machine.run(context)?;
             if result == verdict {
                 let writes = self.machine.kernel.memory.writes;

@@ -27,6 +27,8 @@ pub(super) enum Card {
     Virtio,
     /// virtio whose hypervisor merges packets, and does not let the machine switch that off.
     FixedVirtio,
+    /// virtio without mergeable buffers, which accepts a native program and does not run it.
+    UnmergeableVirtio,
     E1000,
     Vmxnet3,
 }
@@ -36,6 +38,7 @@ impl Card {
         match self {
             Self::Virtio => "virtio-net-pci,speed=1000,duplex=full,mq=on,vectors=6",
             Self::FixedVirtio => "virtio-net-pci,ctrl_guest_offloads=off",
+            Self::UnmergeableVirtio => "virtio-net-pci,mrg_rxbuf=off",
             Self::E1000 => "e1000",
             Self::Vmxnet3 => "vmxnet3",
         }

@@ -15,7 +15,8 @@ use crate::{command, deployment::repository, process, receiver};
 /// The modules of every machine. Those that its kernel has built in are left out.
 const BASIC_MODULES: &str = "virtio_pci virtio_net sch_ingress cls_bpf";
 /// The further modules for every kind of interface.
-const MORE_MODULES: &str = "e1000 vmxnet3 bonding 8021q bridge veth ip_gre ipip wireguard";
+const MORE_MODULES: &str = "e1000 vmxnet3 bonding 8021q bridge veth ip_gre ipip wireguard xfrm_user xfrm_interface \
+    esp4 crypto_null authenc echainiv";
 /// The programs of xdp-filter, which it reads from this directory.
 const FILTERS: &str = "/usr/lib/x86_64-linux-gnu/bpf";
 /// The C library of the cross compiler.

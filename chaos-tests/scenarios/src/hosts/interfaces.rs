@@ -6,7 +6,7 @@ use weir_chaos_arguments::hosts::Machine;
 use super::{
     Results, daemon,
     emulator::{
-        Card::{self, E1000, FixedVirtio, Virtio, Vmxnet3},
+        Card::{self, E1000, FixedVirtio, UnmergeableVirtio, Virtio, Vmxnet3},
         Emulator,
     },
     traffic::{self, Flood, MIN_UPLOAD, UPLOAD_BURST, UPLOAD_RATE, Upload},
@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// The cards that `interfaces.sh` expects.
-pub(super) const CARDS: [Card; 14] = [
+pub(super) const CARDS: [Card; 15] = [
     Virtio,
     Virtio,
     FixedVirtio,
@@ -33,6 +33,7 @@ pub(super) const CARDS: [Card; 14] = [
     Virtio,
     Virtio,
     FixedVirtio,
+    UnmergeableVirtio,
 ];
 
 /// A kind of host.
@@ -70,10 +71,11 @@ const fn tunnel(destination: u8) -> Flood<'static> {
 }
 
 #[rustfmt::skip]
-const HOSTS: [Host; 13] = [
+const HOSTS: [Host; 15] = [
     host("virtio", "card0", Flood::through(&[0]), NATIVE),
     host("virtio, MTU 9,000", "card1", Flood { payload_bytes: 8_900, ..Flood::through(&[1]) }, NEWLY_NATIVE),
     host("virtio, fixed offloads", "card2", Flood::through(&[2]), TC),
+    host("virtio, no mergeable buffers", "card14", Flood::through(&[14]), TC),
     host("e1000", "card3", Flood::through(&[3]), TC),
     host("vmxnet3", "card4", Flood::through(&[4]), NEWLY_NATIVE),
     host("bond", "bond0", Flood::through(&[5, 6]), NATIVE),
@@ -82,6 +84,7 @@ const HOSTS: [Host; 13] = [
     host("GRE", "gre1", tunnel(11), TC),
     host("IPIP", "ipip1", tunnel(12), TC),
     host("WireGuard", "wg1", tunnel(13), TC),
+    host("IPsec interface", "xfrm1", tunnel(14), TC),
     host("beside xdp-filter", "card12", Flood::through(&[12]), TC),
     host("beside a tc program", "card13", Flood::through(&[13]), TC),
 ];
@@ -109,7 +112,11 @@ pub(super) fn test(
     machine.write("/limits.toml", &limits())?;
     let before = machine.run(PROGRAMS)?;
     let native = progress::step("auto", || test_mode(kind, "auto", machine, results))?;
+    progress::step("IPsec", || test_ipsec(kind, machine, results))?;
     if !is_short {
+        progress::step("a program that never runs", || {
+            test_skipped_program(kind, machine, results)
+        })?;
         let at_tc = progress::step("tc", || test_mode(kind, "tc", machine, results))?;
         let what = format!("{}: upload at tc, of that in native mode", kind.series());
         results.findings.push(Finding::new(
@@ -212,6 +219,53 @@ fn test_mode(
     }
     daemon::stop(machine)?;
     Ok(segments[0])
+}
+
+/// Floods a tunnel without an interface of its own, whose decrypted packets return to the tc hook below it.
+fn test_ipsec(kind: Machine, machine: &mut Emulator, results: &mut Results) -> Result<()> {
+    daemon::run(machine, "--iface underlay --xdp-mode tc")?;
+    let (arrived, _) = tunnel(15).count(machine, traffic::delivered)?;
+    let all = f64::from(traffic::DATAGRAMS);
+    let what = format!(
+        "{}, tc: through IPsec, past a limit on the inner packets",
+        kind.series()
+    );
+    results
+        .findings
+        .push(Finding::new(what, arrived, (all, all), "packets"));
+    daemon::stop(machine)
+}
+
+/// Hides the features of a card, so that it gets a native program, as from an earlier release. The status must show
+/// that, and a start that knows the features must leave that hook.
+fn test_skipped_program(
+    kind: Machine,
+    machine: &mut Emulator,
+    results: &mut Results,
+) -> Result<()> {
+    const FEATURES: &str = "/sys/class/net/card14/device/features";
+    let flood = Flood::through(&[14]);
+    machine.run("! weir run --iface card14 --xdp-mode native /limits.toml 2>/tmp/refusal && grep mergeable /tmp/refusal")?;
+    for mode in ["auto", "native"] {
+        machine.run(&format!("mount --bind /dev/null {FEATURES}"))?;
+        daemon::serve(machine, &["card0", "card14"], "")?;
+        machine.run("sleep 3; weir status")?;
+        Flood::through(&[14, 0]).count(machine, traffic::delivered)?;
+        machine.run("for try in $(seq 30); do weir status >/tmp/status || break; sleep 1; done")?;
+        machine.run("grep 'card14 receives packets, but none' /tmp/status && ! grep 'card0 receives' /tmp/status")?;
+        daemon::stop(machine)?;
+        machine.run(&format!("umount {FEATURES}"))?;
+        daemon::serve(machine, &["card0", "card14"], &format!("mode = \"{mode}\""))?;
+        let what = format!(
+            "{}, {mode}: no mergeable buffers, after a native hook",
+            kind.series()
+        );
+        results.findings.push(flood.judge(what, machine)?);
+        machine.run("weir status")?;
+        daemon::stop(machine)?;
+        machine.run("weir-node --detach-all")?;
+    }
+    Ok(())
 }
 
 /// Puts a balancer behind Weir, and counts the packets that it sends back.

@@ -166,9 +166,21 @@ impl<'a> Attacher<'a> {
     ) -> Result<Protection, LoadError> {
         let had = self.survey.own_hook(link);
         self.survey.refuse_overlap(name, link, hooked)?;
-        let result = match self.options.required_hook().or(had) {
+        let lasting = had.map(|had| self.survey.lasting_hook(link, had));
+        let result = match self.options.required_hook().or(lasting) {
             Some(hook) => self.move_to(name, link, had, hook),
             None => self.choose(name, link, notes),
+        };
+        // An interface that refuses `native` must not stay at a hook that may never run. Only XDP can begin a chain.
+        let result = match result {
+            Err(refusal @ LoadError::NativeUnsupported { .. })
+                if lasting != had && self.options.chain.is_none() =>
+            {
+                warn!("{refusal}; the limits move to the tc hook");
+                notes.push(refusal.to_string());
+                self.move_to(name, link, had, Hook::Tc)
+            }
+            other => other,
         };
         let attachment = match result {
             Ok(attachment) => attachment,

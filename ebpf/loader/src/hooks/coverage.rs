@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use tracing::{error, warn};
+use tracing::{debug, error, warn};
 use weir_abi::maps;
 
 use super::{
@@ -10,6 +10,7 @@ use super::{
     marks::{self, Marks},
     neighbours::Earlier,
     plan::{MISSING, NO_DEFAULT_ROUTE, open_members},
+    sightings::Sightings,
     targets::receives_from_outside,
     topology::Topology,
     watch::Watch,
@@ -103,6 +104,7 @@ pub struct Coverage {
     routes: Option<DefaultRoutes>,
     inside: Vec<String>,
     inside_marks: Marks,
+    sightings: Sightings,
     /// True after an error that was logged, until the next success.
     has_failed: bool,
 }
@@ -119,6 +121,7 @@ impl Coverage {
         options: &LoadOptions,
         targets: Targets,
         interfaces: Vec<Interface>,
+        sightings: Sightings,
         pins: &PinDirectory,
     ) -> Result<Self, LoadError> {
         let is_generic = |one: &&Interface| one.protection.own_hook() == Some(Hook::Generic);
@@ -146,9 +149,11 @@ impl Coverage {
             routes: targets.routes,
             inside: options.inside.clone(),
             inside_marks: Marks::open(pins, maps::INSIDE)?,
+            sightings,
             has_failed: false,
         };
         coverage.follow_changes();
+        coverage.check_traffic();
         Ok(coverage)
     }
 
@@ -186,6 +191,15 @@ impl Coverage {
         Ok(())
     }
 
+    /// Checks that the packets of each interface reach the program. Call it about once a second.
+    pub fn check_traffic(&mut self) {
+        let hooked = hooked(&self.interfaces, &self.topology);
+        if let Err(error) = self.sightings.check(&self.topology, &hooked) {
+            // The interface has just gone, or the process has no descriptor. The next check has all the evidence.
+            debug!(%error, "cannot compare the counters of the interfaces");
+        }
+    }
+
     /// Asks the kernel for the programs, and returns the state of each interface.
     #[must_use]
     pub fn states(&self) -> Vec<InterfaceState> {
@@ -214,12 +228,10 @@ impl Coverage {
     /// Returns the ways in which packets reach the host without limits or pass them twice, beside interfaces without a hook.
     #[must_use]
     pub fn problems(&self) -> Vec<String> {
-        let hooked = self
-            .interfaces
-            .iter()
-            .filter(|one| one.protection.own_hook().is_some());
-        let hooked = Vec::from_iter(hooked.filter_map(|one| self.topology.link(one.index?)));
+        let hooks = hooked(&self.interfaces, &self.topology);
+        let hooked = Vec::from_iter(hooks.iter().map(|(link, _)| *link));
         let mut problems = open_members(&self.topology, &hooked);
+        problems.extend(self.sightings.problems(&self.topology, &hooks));
         for (position, one) in hooked.iter().enumerate() {
             let later = hooked[position + 1..].iter();
             problems.extend(later.filter(|other| self.topology.overlap(one, other)).map(|other| {
@@ -314,7 +326,7 @@ impl Coverage {
         match lasts {
             Ok(true) => Condition::Protected,
             // The interface may have gone since the last notification.
-            _ if super::interface_name(link.index).is_none() => Condition::Missing,
+            _ if super::name_or_index(link.index).is_none() => Condition::Missing,
             Ok(false) => Condition::Detached,
             Err(error) => {
                 warn!(%error, interface = interface.name, "cannot read which program is attached to this interface");
@@ -322,4 +334,11 @@ impl Coverage {
             }
         }
     }
+}
+
+/// Returns the interfaces that exist and have a hook of their own.
+fn hooked<'t>(interfaces: &[Interface], topology: &'t Topology) -> Vec<(&'t Link, Hook)> {
+    let with_hook =
+        |one: &Interface| Some((topology.link(one.index?)?, one.protection.own_hook()?));
+    interfaces.iter().filter_map(with_hook).collect()
 }

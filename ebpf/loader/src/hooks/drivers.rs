@@ -1,7 +1,9 @@
 //! The demands of drivers for native XDP. A link does not return the driver's own reason for a refusal.
 //!
 //! They are from the drivers' sources in Linux 6.1 and 6.12, for pages of 4 KiB. They explain and predict; a start
-//! always lets the driver decide.
+//! lets the driver decide, unless it may [skip the program](skips_program).
+
+use std::fs;
 
 use super::topology::Topology;
 use crate::{
@@ -13,7 +15,7 @@ use crate::{
 /// The drivers with native XDP in Linux 6.1. From 6.3 on, each driver declares its support.
 const WITH_XDP: &str = "atlantic bnxt_en bonding cpsw cpsw-switch ena fsl_dpa fsl_dpaa2_eth fsl_enetc funeth hv_netvsc \
     i40e ice igb igc ixgbe ixgbevf mana mlx4_en mlx5_core mtk_soc_eth mvneta mvpp2 netsec nfp nicvf qede rvu_nicpf sfc \
-    sfc_siena st_gmac st_mac100 tun veth vif virtio_net";
+    sfc_siena st_gmac st_mac100 tun veth virtio_net";
 /// The modes of a bond without native XDP, by their numbers.
 const BOND_MODES: [(u8, &str); 3] = [(3, "broadcast"), (5, "balance-tlb"), (6, "balance-alb")];
 /// The modes `balance-xor` and `802.3ad`, which have none with the hash policy `vlan+srcmac`.
@@ -30,6 +32,7 @@ struct Card<'a> {
     kernel: (u32, u32),
     /// True if the program supports frames in several buffers.
     has_frags: bool,
+    lacks_mergeable_buffers: bool,
 }
 
 /// Returns what keeps an interface from native XDP, each with a remedy if there is one. It is empty if nothing is known
@@ -73,6 +76,36 @@ pub(super) fn obstacles(link: &Link, topology: &Topology, has_frags: bool) -> Ve
         });
     }
     found
+}
+
+/// Returns the reason why the driver of an interface, or of one of its members, may accept a native program and never
+/// run it.
+pub(super) fn skips_program(link: &Link, topology: &Topology) -> Option<String> {
+    let of_member = |member: &Link| {
+        Some(format!(
+            "on {}, {}",
+            member.name,
+            skips_program(member, topology)?
+        ))
+    };
+    let own = Card::read(link, true).skips_program();
+    own.or_else(|| {
+        topology
+            .directly_below(link)
+            .into_iter()
+            .find_map(of_member)
+    })
+}
+
+/// Returns true if a virtio card is known to lack the feature `VIRTIO_NET_F_MRG_RXBUF`.
+fn lacks_mergeable_buffers(link: &Link) -> bool {
+    const MERGEABLE_BUFFERS: usize = 15;
+    let read = |file| {
+        fs::read_to_string(format!("/sys/class/net/{}/{file}", link.name)).unwrap_or_default()
+    };
+    // sysfs may be that of another network namespace. It has one digit for each feature.
+    read("ifindex").trim().parse() == Ok(link.index)
+        && read("device/features").as_bytes().get(MERGEABLE_BUFFERS) == Some(&b'0')
 }
 
 /// Returns the likely causes of a refusal that [`obstacles`] does not explain.
@@ -124,15 +157,37 @@ pub(super) fn mtu_that_keeps_program(link: &Link) -> Option<u32> {
 
 impl<'a> Card<'a> {
     fn read(link: &'a Link, has_frags: bool) -> Self {
+        let settings = ethtool::settings(&link.name);
         Self {
             link,
-            settings: ethtool::settings(&link.name),
+            lacks_mergeable_buffers: settings.driver == "virtio_net"
+                && lacks_mergeable_buffers(link),
+            settings,
             kernel: preflight::kernel_version(),
             has_frags,
         }
     }
 
+    /// Without mergeable buffers, virtio receives into chains of pages as soon as the hypervisor offers large packets, and
+    /// has no XDP for those. Xen's frontend reports success without attaching if its backend lacks XDP.
+    fn skips_program(&self) -> Option<String> {
+        let card = match self.settings.driver.as_str() {
+            "virtio_net" if self.lacks_mergeable_buffers => {
+                "a virtio card without mergeable buffers"
+            }
+            "vif" => "Xen's driver vif",
+            _ => return None,
+        };
+        Some(format!(
+            "{card} accepts an XDP program, but may never run it"
+        ))
+    }
+
     fn demands(&self) -> Vec<String> {
+        // No setting helps then.
+        if let Some(reason) = self.skips_program() {
+            return vec![reason];
+        }
         let driver = self.settings.driver.as_str();
         let lacks_xdp = match driver {
             "gve" => self.kernel < (6, 4),
@@ -272,6 +327,7 @@ mod tests {
             settings,
             kernel,
             has_frags: true,
+            lacks_mergeable_buffers: false,
         };
         change(&mut card);
         card.demands()
@@ -304,6 +360,20 @@ mod tests {
             demands("virtio_net", (6, 12), 9_000, |card| card.has_frags = false).len(),
             1
         );
+    }
+
+    #[test]
+    fn drivers_that_may_skip_the_program_get_no_other_advice() {
+        let unmergeable = |card: &mut Card<'_>| card.lacks_mergeable_buffers = true;
+        for found in [
+            demands("virtio_net", (6, 1), 9_000, unmergeable),
+            demands("vif", (6, 12), 1_500, |_| {}),
+        ] {
+            assert!(
+                found.len() == 1 && found[0].ends_with("may never run it"),
+                "{found:?}"
+            );
+        }
     }
 
     #[test]

@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use super::{Targets, interface_name};
+use super::{Targets, name_or_index};
 use crate::{
     attachment::Attachment,
     error::LoadError,
@@ -42,7 +42,7 @@ pub fn abandoned_interfaces(bpffs: &Path, prefix: &str) -> Vec<String> {
         .flat_map(|group| pins::attachments_of(bpffs, group));
     let limiters = attachments.filter(|one| one.hook().is_some());
     limiters
-        .filter_map(|one| interface_name(one.interface))
+        .filter_map(|one| name_or_index(one.interface))
         .collect()
 }
 

@@ -2,14 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use aya::maps::{HashMap, MapData, MapError};
+use aya::maps::{HashMap, Map, MapData, MapError};
+use weir_abi::maps;
 
-use super::topology::Topology;
+use super::{Targets, topology::Topology};
 use crate::{
-    error::LoadError,
+    error::{LoadError, refused},
     ethtool::{self, Feature},
     maps::open,
     netlink::Link,
+    object::Object,
     pins::PinDirectory,
     typed::typed,
 };
@@ -32,6 +34,16 @@ impl Marks {
             .difference(&present)
             .try_for_each(|index| self.0.insert(index, 1, 0))
     }
+}
+
+/// Tells the programs on which of these interfaces they are to limit the decrypted packets of IPsec.
+pub(crate) fn mark_ipsec(object: &Object, targets: &Targets) -> Result<(), LoadError> {
+    let name = maps::IPSEC_INTERFACES;
+    let links = targets.present().map(|(_, link)| link);
+    let of_ipsec = links.filter(|link| matches!(link.kind.as_str(), "xfrm" | "vti" | "vti6"));
+    let mut marks = Marks(typed(name, Map::HashMap(object.interface_map(name)?))?);
+    let marked = marks.set(&of_ipsec.map(|link| link.index).collect());
+    marked.map_err(|source| refused(name, source))
 }
 
 /// Returns the interfaces that match a pattern of `inside`. One that shares packets with a protected interface is never

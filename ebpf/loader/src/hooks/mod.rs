@@ -8,6 +8,7 @@ mod hooked;
 mod marks;
 mod neighbours;
 mod plan;
+mod sightings;
 mod targets;
 mod topology;
 mod watch;
@@ -15,7 +16,9 @@ mod watch;
 pub(crate) use self::{
     attach::{Attacher, check_removable},
     coverage::Interface,
-    targets::{Targets, interface_name},
+    marks::mark_ipsec,
+    sightings::Sightings,
+    targets::{Targets, name_or_index},
 };
 pub use self::{
     coverage::{Condition, Coverage, InterfaceState},

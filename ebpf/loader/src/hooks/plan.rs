@@ -155,6 +155,14 @@ impl<'a> Survey<'a> {
         own.map(|(_, hook)| *hook)
     }
 
+    /// Returns the hook that `auto` gives to an interface which has one: the same, unless its driver may skip the program.
+    pub(super) fn lasting_hook(&self, link: &Link, had: Hook) -> Hook {
+        match had == Hook::Native && drivers::skips_program(link, self.topology).is_some() {
+            true => Hook::Tc,
+            false => had,
+        }
+    }
+
     /// Returns the XDP program of somebody else on an interface.
     pub(super) fn neighbour(&self, link: &Link) -> Option<Neighbour> {
         if matches!(self.own_hook(link), Some(Hook::Native | Hook::Generic)) {
@@ -201,6 +209,14 @@ impl<'a> Survey<'a> {
         let kind = link.kind.clone();
         if hook != Hook::Tc && !link.is_ethernet() {
             return Err(LoadError::NoEthernetHeader { interface, kind });
+        }
+        if hook == Hook::Native
+            && let Some(obstacles) = drivers::skips_program(link, self.topology)
+        {
+            return Err(LoadError::NativeUnsupported {
+                interface,
+                obstacles,
+            });
         }
         // An earlier version has attached to such interfaces, and a host without a daemon would be worse.
         let is_new = self.own_hook(link) != Some(Hook::Generic);
@@ -272,11 +288,9 @@ impl<'a> Survey<'a> {
         let obstacles = self.obstacles(link);
         // Without the pins, the program of a running daemon cannot be told from another one.
         let unknown = link.programs.first().filter(|_| !self.knows_pins);
-        let hook = self
-            .options
-            .required_hook()
-            .or(own)
-            .or(unknown.and_then(|one| one.hook));
+        let had = own.or(unknown.and_then(|one| one.hook));
+        let lasting = had.map(|had| self.lasting_hook(link, had));
+        let hook = self.options.required_hook().or(lasting);
         let hook = hook.unwrap_or(if neighbour.is_none() && obstacles.is_empty() {
             Hook::Native
         } else {

@@ -184,14 +184,18 @@ fn routed(
     names.into_iter().map(target).collect()
 }
 
-/// Returns the name of an interface; `None` if it is gone.
-pub(crate) fn interface_name(index: u32) -> Option<String> {
+/// Returns the name of an interface, or its index if the name cannot be read; `None` only if the kernel says that there is
+/// no such device. A process without descriptors cannot ask.
+pub(crate) fn name_or_index(index: u32) -> Option<String> {
     let mut name = [0_u8; libc::IF_NAMESIZE];
     // SAFETY: the buffer has the size that the call requires.
     let found = unsafe { libc::if_indextoname(index, name.as_mut_ptr().cast()) };
     if found.is_null() {
-        return None;
+        // The C library may translate the kernel's `ENODEV`.
+        let error = std::io::Error::last_os_error().raw_os_error();
+        return (!matches!(error, Some(libc::ENODEV | libc::ENXIO)))
+            .then(|| format!("interface {index}"));
     }
-    let name = std::ffi::CStr::from_bytes_until_nul(&name).ok()?;
-    Some(name.to_string_lossy().into_owned())
+    let name = name.split(|byte| *byte == 0).next().unwrap_or_default();
+    Some(String::from_utf8_lossy(name).into_owned())
 }

@@ -21,6 +21,7 @@ const IFLA_INFO_KIND: u16 = 1;
 const IFLA_INFO_DATA: u16 = 2;
 const IFLA_BOND_MODE: u16 = 1;
 const IFLA_BOND_XMIT_HASH_POLICY: u16 = 14;
+const IFLA_STATS64: u16 = 23;
 const IFLA_EXT_MASK: u16 = 29;
 const IFLA_LINK_NETNSID: u16 = 37;
 const IFLA_XDP: u16 = 43;
@@ -94,6 +95,27 @@ pub(crate) fn attached(interface: u32) -> io::Result<Vec<Attached>> {
     Ok(link.ok_or(io::ErrorKind::InvalidData)?.programs)
 }
 
+/// Returns the number of packets that the interface with this index has received.
+pub(crate) fn received_packets(interface: u32) -> io::Result<u64> {
+    let mut received = None;
+    ask(libc::RTM_GETLINK, 0, &header(interface), |message| {
+        let attributes = message.body.get(INTERFACE_HEADER..).unwrap_or_default();
+        // It is the first field of `struct rtnl_link_stats64`.
+        received = find(attributes, IFLA_STATS64)
+            .and_then(<[u8]>::first_chunk)
+            .copied();
+    })?;
+    Ok(u64::from_ne_bytes(
+        received.ok_or(io::ErrorKind::InvalidData)?,
+    ))
+}
+
+fn header(interface: u32) -> Vec<u8> {
+    let mut header = vec![0; INTERFACE_HEADER];
+    header[4..8].copy_from_slice(&interface.to_ne_bytes());
+    header
+}
+
 /// Returns all interfaces of this network namespace.
 pub(crate) fn links() -> io::Result<Vec<Link>> {
     read(0, libc::NLM_F_DUMP)
@@ -103,8 +125,7 @@ pub(crate) fn links() -> io::Result<Vec<Link>> {
 fn read(interface: u32, flags: i32) -> io::Result<Vec<Link>> {
     /// `RTEXT_FILTER_SKIP_STATS`.
     const WITHOUT_STATISTICS: u32 = 1 << 3;
-    let mut body = vec![0; INTERFACE_HEADER];
-    body[4..8].copy_from_slice(&interface.to_ne_bytes());
+    let mut body = header(interface);
     body.extend(attribute(IFLA_EXT_MASK, &WITHOUT_STATISTICS.to_ne_bytes()));
     let mut links = Vec::new();
     ask(libc::RTM_GETLINK, flags, &body, |message| {

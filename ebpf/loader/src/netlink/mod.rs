@@ -9,7 +9,7 @@ mod socket;
 mod xdp_features;
 
 pub(crate) use self::{
-    links::{Link, LinkChanges, attached, links},
+    links::{Link, LinkChanges, attached, links, received_packets},
     routes::DefaultRoutes,
     xdp_features::has_native_xdp,
 };

@@ -13,6 +13,12 @@ pub(crate) trait Context: GlobalFunctions {
     /// The program's result for a packet that is dropped.
     const DROP: u32;
 
+    /// Returns the index of the interface that has received the packet. Under native XDP on a bond, that is its member.
+    fn interface(self) -> u32;
+
+    /// Returns true if the packet has passed this interface before, in another form.
+    fn has_passed_before(self) -> bool;
+
     /// Returns the frame if the fast path can read it, and if it is not merged.
     fn regular(self) -> Option<LinearFrame>;
 
