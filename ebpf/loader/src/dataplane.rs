@@ -84,7 +84,7 @@ impl Dataplane {
         options: &LoadOptions,
     ) -> Result<Self, DataplaneError> {
         let key_seed = maps.key_seed.get(&0, 0);
-        let allow_list = AllowList::of(options);
+        let allow_list = options.allow_list();
         let mut dataplane = Self {
             maintenance: Maintenance::default(),
             key_seed: key_seed.map_err(map_error(weir_abi::maps::KEY_SEED))?,

@@ -11,7 +11,6 @@ use weir_model::{policy::PortRange, prefix::Prefix};
 use crate::{
     compile::{all_addresses, flatten},
     error::LoadError,
-    options::LoadOptions,
 };
 
 /// An entry of the allow-list. A packet passes if its protocol is in `protocols`, its destination port is in
@@ -47,13 +46,6 @@ pub(crate) struct AllowList {
 }
 
 impl AllowList {
-    pub(crate) fn of(options: &LoadOptions) -> Self {
-        Self {
-            entries: options.management.clone(),
-            peers: options.peers.clone(),
-        }
-    }
-
     /// Returns the peers that have room, each with its bit.
     fn numbered_peers(&self) -> impl Iterator<Item = (u32, &PeerEntry)> {
         bits().skip(self.entries.len()).zip(&self.peers)

@@ -18,7 +18,6 @@ use crate::{
     calls::linked_object,
     error::{LoadError, file_error, refused},
     kernel_types::PacketRecord,
-    management::AllowList,
     management_maps::{self, Change, ManagementMaps, Sources},
     memory,
     options::{Chain, Clock, LoadOptions, Sizes},
@@ -64,7 +63,7 @@ impl Object {
         };
         let allow_list = own_maps(management_maps::MAPS, |name, _| descriptor(&object, name))?;
         let interfaces = own_maps(INTERFACE_MAPS, |name, _| descriptor(&object, name))?;
-        ManagementMaps::open(&allow_list)?.write(&AllowList::of(options).compile()?)?;
+        ManagementMaps::open(&allow_list)?.write(&options.allow_list().compile()?)?;
         let test_clock = match options.clock {
             Clock::Boot => None,
             Clock::Test => Some(open_array(&object, maps::TEST_CLOCK)?),
@@ -123,7 +122,7 @@ impl Object {
         &self,
         options: &LoadOptions,
     ) -> Result<Option<Change>, LoadError> {
-        let new = AllowList::of(options).compile()?;
+        let new = options.allow_list().compile()?;
         Change::begin(ManagementMaps::open(&self.allow_list)?, new)
     }
 

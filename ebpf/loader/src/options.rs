@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use weir_abi::{KeyLine, KnownLine, maps};
 use weir_model::{Nanos, Policy, PolicyVersion};
 
-use crate::management::{ManagementEntry, PeerEntry};
+use crate::management::{AllowList, ManagementEntry, PeerEntry};
 
 /// The options of [`load`](crate::load).
 #[derive(Clone, Debug)]
@@ -92,6 +92,13 @@ impl LoadOptions {
             sizes: Sizes::default(),
             policy: None,
             membership_end: Nanos::NEVER,
+        }
+    }
+
+    pub(crate) fn allow_list(&self) -> AllowList {
+        AllowList {
+            entries: self.management.clone(),
+            peers: self.peers.clone(),
         }
     }
 
