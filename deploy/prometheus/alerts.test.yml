@@ -645,7 +645,7 @@ tests:
           - exp_labels: { severity: page, fleet: eu, instance: a }
             exp_annotations:
               summary: "eu: the gate on a is not ready"
-              description: "It lacks a policy or a lease, and refuses some or all requests. Its /readyz says why."
+              description: "It lacks a policy or a lease, and may refuse some or all requests. Its /readyz says why."
               runbook: "docs/runbook.md#a-gate-is-not-ready"
 
   - name: "WeirServiceWithoutEndpoint"
@@ -706,7 +706,7 @@ tests:
           - exp_labels: { severity: page, fleet: eu, instance: a, limit: api }
             exp_annotations:
               summary: "eu: api refuses requests on a without counting them"
-              description: "The limit is strict and its keys have no owner or no disk, or it has reached its bound of keys."
+              description: "Its keys have no owner, a strict limit has no disk, or the limit has reached its bound of keys."
               runbook: "docs/runbook.md#requests-cannot-be-counted"
 
   - name: "WeirServiceThrottled"

@@ -225,7 +225,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}the gate on {{ $labels.instance }} is not ready"
-          description: "It lacks a policy or a lease, and refuses some or all requests. Its /readyz says why."
+          description: "It lacks a policy or a lease, and may refuse some or all requests. Its /readyz says why."
           runbook: "docs/runbook.md#a-gate-is-not-ready"
       - alert: WeirServiceWithoutEndpoint
         expr: max by (fleet, instance, service) (weir_upstream_healthy) == 0
@@ -253,7 +253,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $labels.limit }} refuses requests on {{ $labels.instance }} without counting them"
-          description: "The limit is strict and its keys have no owner or no disk, or it has reached its bound of keys."
+          description: "Its keys have no owner, a strict limit has no disk, or the limit has reached its bound of keys."
           runbook: "docs/runbook.md#requests-cannot-be-counted"
       - alert: WeirServiceThrottled
         expr: max by (fleet, service) (weir_throttle_level) > 0

@@ -71,10 +71,7 @@ impl RunningGate {
         let ratelimit = self.ratelimit.as_ref();
         let obstacles = [
             (self.is_stopping.load(Relaxed), "the gate is stopping"),
-            (
-                !self.counting.is_ready(),
-                "it has no lease from the fleet's leader",
-            ),
+            (!self.can_count(), "it has no lease from the fleet's leader"),
             (
                 self.needs_document && self.gateway.policy_version().is_none(),
                 NO_DOCUMENT,
@@ -86,6 +83,15 @@ impl RunningGate {
         ];
         let mut present = obstacles.into_iter().filter(|(is_present, _)| *is_present);
         present.next().map(|(_, reason)| reason)
+    }
+
+    /// Returns true once the gate can count the limits of its document. Only strict ones need a first lease.
+    fn can_count(&self) -> bool {
+        let has_strict_limit = || {
+            let document = self.gateway.document();
+            document.is_some_and(|one| one.requests.limits.iter().any(|limit| limit.is_strict))
+        };
+        self.counting.is_ready() || (self.counting.is_ready_for_elastic() && !has_strict_limit())
     }
 
     /// Fails all further checks of readiness. Requests are still answered.

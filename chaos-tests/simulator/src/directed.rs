@@ -43,6 +43,7 @@ pub fn scenario(broken: Defect) -> Option<Scenario> {
         }
         Defect::Gate(weir_gate_core::Mutation::OldCopyAccepted) => Some(gates::copy_arrives_late),
         Defect::Gate(weir_gate_core::Mutation::ReachIgnored) => Some(gates::links_stay_cut),
+        Defect::Gate(weir_gate_core::Mutation::NewerTableIgnored) => Some(gates::node_stays_down),
         Defect::Gate(weir_gate_core::Mutation::WaitIgnored) => Some(gates::requests_outwait_owner),
         Defect::Gate(weir_gate_core::Mutation::HeadroomLent) => {
             Some(gates::holders_return_in_a_flood)

@@ -167,7 +167,7 @@ fn idle_fleet(seed: u64) -> (World, [(GateId, usize); 2]) {
 }
 
 #[test]
-fn a_lost_hand_over_soon_has_an_owner_that_waits_for_its_slots() {
+fn a_lost_hand_over_soon_has_an_owner_that_grants_elastic_slots() {
     for seed in 1..=5 {
         let (mut world, [(owner, from), (backup, to)]) = idle_fleet(seed);
         world.cut_gates(from, to, Duration::from_millis(250));
@@ -176,14 +176,109 @@ fn a_lost_hand_over_soon_has_an_owner_that_waits_for_its_slots() {
         world.close_link(backup, owner);
         let ms = world.time_until(|world| !world.owners(0).is_empty());
         assert!(ms <= 300, "seed {seed}: {ms} ms without an owner");
-        // The granted slots were lost too, and the owner learns them from their renewals.
+        // The granted slots were lost too, and only strict limits wait for their renewals.
         let customer = Customer::of("roomy slots", 0);
         world.ask_gate(owner, customer, 1, 1);
         wait(&mut world, 20);
-        assert_eq!(world.gates.oracle.latest[&customer].verdict, Verdict::Over);
-        wait(&mut world, 1_000);
-        assert_eq!(ask(&mut world, customer, 1).0, Verdict::Within);
+        assert_eq!(
+            world.gates.oracle.latest[&customer].verdict,
+            Verdict::Within
+        );
     }
+}
+
+/// Sends a gate one request after the other, and returns the admitted hits.
+fn spend(world: &mut World, gate: GateId, customer: Customer, requests: u64, hits: u64) -> u64 {
+    let is_admitted = |_: &u64| {
+        world.ask_gate(gate, customer, hits, hits);
+        wait(world, 20);
+        world.gates.oracle.latest[&customer].verdict == Verdict::Within
+    };
+    (0..requests).filter(is_admitted).count() as u64 * hits
+}
+
+fn count(world: &mut World, gate: GateId, customer: Customer) -> u64 {
+    wait(world, 500);
+    spend(world, gate, customer, 1, 0);
+    world.gates.oracle.latest[&customer].before
+}
+
+#[test]
+fn without_a_leader_an_elastic_quota_stays_exact_and_a_strict_one_refuses() {
+    for seed in 1..=3 {
+        let (mut world, _) = idle_fleet(seed);
+        let [elastic, strict] = ["elastic day", "strict day"].map(|name| Customer::of(name, 0));
+        let gates = Vec::from_iter(world.gates.processes.keys().copied());
+        let mut used = count(&mut world, gates[0], elastic);
+        world.gates.oracle.is_undisturbed = false;
+        (0..3).for_each(|host| world.kill(host, false, LONG));
+        wait(&mut world, 3_000);
+        for &gate in gates.iter().cycle().take(30) {
+            used += spend(&mut world, gate, elastic, 25, 8);
+            assert_eq!(spend(&mut world, gate, strict, 1, 1), 0);
+        }
+        println!("{used} of 4000");
+        assert!((3_900..=4_000).contains(&used), "seed {seed}: {used}");
+    }
+}
+
+#[test]
+fn a_gate_without_a_lease_follows_the_tables_of_the_others() {
+    let script =
+        scenario(Defect::Gate(Mutation::NewerTableIgnored)).expect("the rule has a script");
+    for seed in 1..=3 {
+        let world = script(seed, None);
+        world.assert_kept();
+        assert!(world.gates.oracle.tally.requests_without_lease > 100);
+    }
+}
+
+#[test]
+fn a_replaced_owner_hands_each_of_its_hits_to_the_new_one_once() {
+    for (seed, is_cut_off) in (1..=6).zip([false, true].into_iter().cycle()) {
+        let (mut world, [(owner, host), (backup, _)]) = idle_fleet(seed);
+        let [elastic, strict] = ["elastic day", "strict day"].map(|name| Customer::of(name, 0));
+        let mut used = count(&mut world, owner, elastic);
+        world.gates.oracle.is_undisturbed = false;
+        world.kill(host, false, LONG);
+        if is_cut_off {
+            world.separate_gates(host, 0..3, Duration::from_secs(14));
+            wait(&mut world, 9_000);
+            used += spend(&mut world, backup, elastic, 50, 1);
+        }
+        let requests = if is_cut_off { 100 } else { 450 };
+        assert_eq!(spend(&mut world, owner, elastic, requests, 1), requests);
+        used += requests;
+        wait(&mut world, 4_000);
+        assert!(matches!(world.owners(0)[..], [new] if new != owner));
+        // The copy of the last tick may arrive after the appointment.
+        let lost = used.checked_sub(count(&mut world, backup, elastic));
+        let most = if is_cut_off { 0 } else { 5 };
+        assert!(
+            lost.is_some_and(|lost| lost <= most),
+            "seed {seed}: {lost:?}"
+        );
+        assert_eq!(spend(&mut world, owner, strict, 1, 1), 0);
+    }
+}
+
+#[test]
+fn an_owner_without_a_copy_receives_the_elastic_counts_of_gates_without_a_lease() {
+    let mut world = fleet(1, 5, 4);
+    world.gates.requests_per_step = 0;
+    wait(&mut world, 2_000);
+    let row = world.row(0).expect("there is a table").clone();
+    let customer = Customer::of("elastic day", 0);
+    spend(&mut world, row.owner.id, customer, 3, 8);
+    let used = count(&mut world, row.owner.id, customer);
+    world.gates.oracle.is_undisturbed = false;
+    for gate in row.gates() {
+        world.kill(world.index_of_node[&gate.node], false, LONG);
+    }
+    wait(&mut world, 12_000);
+    let new = world.row(0).expect("there is a table").clone();
+    assert!(!new.gaps.is_empty(), "{new:?}");
+    assert_eq!(count(&mut world, new.owner.id, customer), used);
 }
 
 /// Two gates that both have a successor on their host cannot open a new link to each other.

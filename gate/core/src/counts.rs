@@ -20,6 +20,9 @@ pub(crate) struct Counts {
     pub(crate) strict: Table,
     /// Hits of elastic limits that were admitted without their owner, until it has received them.
     pub(crate) debts: Table,
+    /// The hits in `elastic` that this gate has counted without a lease, and that no backup has. They become debts
+    /// if another gate has replaced this one.
+    pub(crate) uncopied: Table,
     pub(crate) slots: GrantedSlots,
     pub(crate) shadows: Shadows,
 }
@@ -30,6 +33,7 @@ impl Counts {
             elastic,
             strict: Table::strict(max_keys),
             debts: Table::new(max_keys),
+            uncopied: Table::new(max_keys),
             slots: GrantedSlots::new(),
             shadows: Shadows::new(),
         }
@@ -63,7 +67,12 @@ impl Counts {
     }
 
     pub(crate) fn sweep(&mut self, now: Time) {
-        for table in [&mut self.elastic, &mut self.strict, &mut self.debts] {
+        for table in [
+            &mut self.elastic,
+            &mut self.strict,
+            &mut self.debts,
+            &mut self.uncopied,
+        ] {
             table.sweep(now);
         }
         self.slots.sweep(now.monotonic);

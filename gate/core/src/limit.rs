@@ -120,15 +120,17 @@ impl Limit {
         matches!(self, Self::Window { .. })
     }
 
-    /// Returns one server's part of the limit, rounded down.
-    pub(crate) fn share(mut self, servers: NonZeroU32) -> Self {
+    /// Returns one server's part of the limit, rounded down. It holds at least one request of `tokens`, if the whole
+    /// limit does.
+    pub(crate) fn share(mut self, servers: NonZeroU32, tokens: u32) -> Self {
+        let size = (self.size() / servers).max(tokens.max(1).min(self.size()));
         match &mut self {
-            Self::Window { quota, .. } | Self::Quota { quota, .. } => *quota /= servers,
+            Self::Window { quota, .. } | Self::Quota { quota, .. } => *quota = size,
             Self::Bucket { seconds, burst, .. } => {
                 *seconds = seconds.saturating_mul(servers.into());
-                *burst /= servers;
+                *burst = size;
             }
-            Self::Slots { slots } => *slots /= servers,
+            Self::Slots { slots } => *slots = size,
         }
         self
     }
@@ -379,8 +381,9 @@ pub enum Verdict {
     OverCached,
     /// Refused, because the key is new and the bound of keys is reached.
     TooManyKeys,
-    /// Refused, because a strict limit has no owner, no disk, or not all of its counters, or because a worldwide quota
-    /// may have tokens only in a region that is unreachable.
+    /// Refused, because a strict limit has no owner, no disk, or not all of its counters, because a server without the
+    /// owner has used its share of an elastic limit, or because a worldwide quota may have tokens only in a region that
+    /// is unreachable.
     Unavailable,
 }
 
@@ -500,7 +503,7 @@ impl Outcome {
         }
     }
 
-    /// Returns the refusal of a strict limit that cannot be decided. Most causes end within a second.
+    /// Returns the refusal of a charge that cannot be decided. Most causes end within a second.
     #[must_use]
     pub fn unavailable(charge: Charge) -> Self {
         Self::refusal(Verdict::Unavailable, charge, Duration::from_secs(1))

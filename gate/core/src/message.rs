@@ -3,7 +3,10 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use weir_model::partition::{Partition, StoreId, Version};
+use weir_model::{
+    message::Shared,
+    partition::{Partition, StoreId, Table, Version},
+};
 
 use crate::{
     counter::Counter,
@@ -79,6 +82,8 @@ pub enum Message {
     },
     /// Counters that the owner lacks, in a fleet.
     Recovered(Recovered),
+    /// The sender's newest table, for a gate of its fleet without a lease.
+    Table(Shared<Table>),
     /// A message about copies, between servers without a leader.
     Backup(Backup),
 }

@@ -3,7 +3,7 @@
 use alloc::collections::BTreeMap;
 use core::time::Duration;
 
-use weir_model::partition::GateId;
+use weir_model::partition::{GateId, Version};
 
 use crate::{
     calls::Caller,
@@ -104,8 +104,12 @@ pub(crate) struct Peer {
     pub(crate) is_tunnelled: bool,
     /// True if it runs a release that keeps no copies without a fleet.
     pub(crate) lacks_copies: bool,
-    /// True if its latest status has said that it has a lease.
-    pub(crate) had_lease: bool,
+    /// True if its latest status has said that it has a lease; `None` before the first one.
+    had_lease: Option<bool>,
+    /// The position of the latest table that was sent to it since it had a lease.
+    pub(crate) sent_table: Option<(u64, Version)>,
+    /// The version of the latest table that it has sent.
+    pub(crate) received_table: Option<Version>,
     pending: BTreeMap<u64, Pending>,
     overdue: usize,
 }
@@ -126,9 +130,19 @@ impl Peer {
         self.has_sent_message
     }
 
+    pub(crate) fn note_status(&mut self, has_lease: bool) {
+        self.had_lease = Some(has_lease);
+        self.sent_table.take_if(|_| has_lease);
+    }
+
+    /// Returns true if its latest status has said that it has no lease.
+    pub(crate) fn lacks_lease(&self) -> bool {
+        self.had_lease == Some(false)
+    }
+
     /// Returns true if it has said recently that it has a lease.
     pub(crate) fn has_lease(&self, now: Duration) -> bool {
-        self.had_lease && now <= self.received_at + MAX_STATUS_AGE
+        self.had_lease == Some(true) && now <= self.received_at + MAX_STATUS_AGE
     }
 
     pub(crate) fn has_pending(&self) -> bool {

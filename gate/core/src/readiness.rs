@@ -25,6 +25,7 @@ pub(crate) struct Readiness {
     pub(crate) is_lossy: bool,
     /// The time since which only other gates have had a lease.
     lags_since: Option<Duration>,
+    has_had_lease: bool,
     has_direct_link: bool,
 }
 
@@ -32,6 +33,7 @@ impl Readiness {
     pub(crate) fn tick(&mut self, has_lease: bool, links: &Links, now: Duration) {
         let mut peers = links.peers.values();
         let lags = !has_lease && peers.any(|peer| peer.has_lease(now));
+        self.has_had_lease |= has_lease;
         self.lags_since = lags.then(|| self.lags_since.unwrap_or(now));
         self.has_direct_link = links.peers.values().any(|peer| !peer.is_tunnelled);
     }
@@ -46,6 +48,6 @@ impl Readiness {
             return Some(Handicap::Lossy);
         }
         let since = self.lags_since.filter(|_| !has_lease)?;
-        (now >= since + MAX_LEASE_LAG).then_some(Handicap::WithoutLease)
+        (!self.has_had_lease || now >= since + MAX_LEASE_LAG).then_some(Handicap::WithoutLease)
     }
 }

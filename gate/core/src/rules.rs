@@ -5,8 +5,10 @@
 /// One broken rule of a gate. Those of the leader are in `weir-coord-core`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutation {
-    /// Rule 13: an owner counts after the end of its lease.
+    /// Rule 13: an owner counts strict limits after the end of its lease.
     LeaseUnchecked,
+    /// Rule 13: a gate without a lease ignores the newer tables of other gates.
+    NewerTableIgnored,
     /// Rule 13: a new process continues the appointment of the last one with its file.
     OldIncarnationAccepted,
     /// Rule 16: an owner goes on counting after its hand-over.
@@ -49,8 +51,9 @@ pub enum Mutation {
 
 impl Mutation {
     /// Every mutation.
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 21] = [
         Self::LeaseUnchecked,
+        Self::NewerTableIgnored,
         Self::OldIncarnationAccepted,
         Self::CountAfterHandOver,
         Self::ContinueWithoutBackup,

@@ -20,7 +20,7 @@ use crate::{
 pub(crate) const RENEWAL_PERIOD: Duration = TICK.saturating_mul(2);
 /// The time after which a slot that was not renewed is free. It is shorter than a lease.
 const LIFETIME: Duration = Duration::from_millis(1_500);
-/// The time for which the successor of a failed owner grants nothing. It receives all renewals meanwhile.
+/// The time for which the successor of a failed owner grants no slot of a hard bound. It receives all renewals meanwhile.
 const QUIET_TIME: Duration = RENEWAL_PERIOD.saturating_mul(2);
 /// Maximum number of slots at an owner. Further requests are refused.
 const MAX_SLOTS: usize = 1 << 20;
@@ -54,14 +54,22 @@ impl GrantedSlots {
     }
 
     /// Grants a slot if the charge has hits and one is free. A request that is repeated keeps its slot.
-    pub(crate) fn grant(&mut self, charge: Charge, number: u64, now: Duration) -> Outcome {
+    ///
+    /// Only a bound that `is_hard` refuses while a new owner waits for renewals.
+    pub(crate) fn grant(
+        &mut self,
+        charge: Charge,
+        number: u64,
+        is_hard: bool,
+        now: Duration,
+    ) -> Outcome {
         let key = charge.key;
         let taken = self.ends.get(&key);
         let others = taken.map_or(0, |ends| {
             ends.len() - usize::from(ends.contains_key(&number))
         });
         let outcome = Outcome::at(charge, others as u64, RENEWAL_PERIOD);
-        let is_quiet = self.is_quiet(key.partition(), now);
+        let is_quiet = is_hard && self.is_quiet(key.partition(), now);
         if charge.hits <= 0 && is_quiet {
             // No slot is free until the renewals have arrived.
             Outcome::at(
@@ -104,7 +112,7 @@ impl GrantedSlots {
         }
     }
 
-    /// Grants no slot of a partition until those that its failed owner had granted are renewed.
+    /// Makes hard bounds grant no slot of a partition until those that its failed owner had granted are renewed.
     pub(crate) fn await_renewals(&mut self, partition: Partition, now: Duration) {
         self.quiet_until[partition.index()] = now + QUIET_TIME;
     }
@@ -153,13 +161,19 @@ mod tests {
     use crate::limit::Limit;
 
     #[test]
-    fn a_read_finds_no_free_slot_while_renewals_arrive() {
+    fn only_a_hard_bound_has_no_free_slot_while_renewals_arrive() {
         let read = Charge::new(Key([0, 0]), Limit::Slots { slots: 3 }, 0);
         let mut slots = GrantedSlots::new();
         slots.await_renewals(read.key.partition(), Duration::ZERO);
         assert_eq!(
-            [Duration::ZERO, QUIET_TIME].map(|now| slots.grant(read, 0, now).before),
+            [Duration::ZERO, QUIET_TIME].map(|now| slots.grant(read, 0, true, now).before),
             [3, 0]
         );
+        let take = |is_hard| {
+            slots
+                .grant(read.with_hits(1), 0, is_hard, Duration::ZERO)
+                .verdict
+        };
+        assert_eq!([true, false].map(take), [Verdict::Over, Verdict::Within]);
     }
 }

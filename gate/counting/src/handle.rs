@@ -20,7 +20,7 @@ use weir_proto::gate::v1::Level;
 
 use crate::{
     PerLimit, clock,
-    membership::{Membership, unreached_owners},
+    membership::{Membership, Stage, unreached_owners},
     metrics::{self, Metric},
     peers::hub::{Hub, Waiting},
     region::Region,
@@ -189,7 +189,14 @@ impl Counting {
     /// all gates of a fleet may lose theirs at once.
     #[must_use]
     pub fn is_ready(&self) -> bool {
-        *self.0.membership.is_ready.borrow()
+        *self.0.membership.stage.borrow() == Stage::Ready
+    }
+
+    /// Returns true if this server counts elastic limits with the others. A gate does so before its first lease, if
+    /// that is late and its file or another gate has a table.
+    #[must_use]
+    pub fn is_ready_for_elastic(&self) -> bool {
+        *self.0.membership.stage.borrow() >= Stage::Unleased
     }
 
     /// Returns once the host has left the fleet to which these counters belong.

@@ -9,14 +9,13 @@ use std::{
     },
 };
 
-use arc_swap::ArcSwap;
 use nix::{
     fcntl::{FcntlArg, fcntl},
     libc,
 };
 use tokio::{
     net::lookup_host,
-    sync::{Notify, mpsc, watch},
+    sync::{Notify, mpsc},
     time::{MissedTickBehavior, interval},
 };
 use tokio_stream::wrappers::ReceiverStream;
@@ -24,11 +23,7 @@ use tonic::{Code, Status, Streaming, transport::Channel};
 use tracing::{info, warn};
 use uuid::Uuid;
 use weir_gate_core::TICK;
-use weir_model::{
-    NodeId,
-    health::ProcessHealth,
-    partition::{Gate, GateLease},
-};
+use weir_model::{NodeId, health::ProcessHealth, partition::GateLease};
 use weir_node_client::{Subscriber, subscribe};
 use weir_proto::{
     gate::{
@@ -39,11 +34,7 @@ use weir_proto::{
 };
 
 use crate::{
-    clock,
-    gap_log::GapLog,
-    peers::{hub::Hub, named::Named},
-    seed::Seed,
-    settings::FleetSettings,
+    clock, gap_log::GapLog, peers::hub::Hub, settings::FleetSettings, table_follower::TableFollower,
 };
 
 /// Maximum number of reports that wait for the node. Further ones are dropped; the next one replaces them.
@@ -57,12 +48,7 @@ pub(crate) struct LeaseClient {
     pub(crate) certified: Option<NodeId>,
     /// The address on which it listens for other gates.
     pub(crate) listening: SocketAddr,
-    /// Receives the seed in the table.
-    pub(crate) seed: Arc<ArcSwap<Seed>>,
-    /// Receives the other gates to which this one needs links.
-    pub(crate) gates: watch::Sender<Named>,
-    /// The unreached gates among those that it has received last.
-    pub(crate) unreached: Vec<Gate>,
+    pub(crate) follower: Arc<TableFollower>,
     /// Receives true while the node says that the host was removed.
     pub(crate) is_removed: Arc<AtomicBool>,
     /// Is notified if the host has left the fleet of this gate's files.
@@ -176,22 +162,10 @@ impl LeaseClient {
         clock::set_median(lease.boot_unix_ms);
         self.hub.with_engine(|engine, now| {
             engine.accept_lease(lease, now);
-            let Some(table) = engine.table() else {
-                return;
-            };
-            if lease.changes.is_some() {
-                self.seed.store(Arc::new(Seed::of_fleet(table.seed)));
+            if let Some(table) = engine.table().filter(|_| lease.changes.is_some()) {
                 self.gap_log.note(table);
             }
-            let unreached: Vec<_> = engine.unreached(now).collect();
-            if lease.changes.is_some() || unreached != self.unreached {
-                let gates = table.rows.iter().flat_map(|(_, row)| row.gates());
-                let gates = gates.chain(unreached.iter().copied());
-                let others = gates.filter(|gate| gate.id != self.hub.me());
-                self.gates
-                    .send_replace(others.map(|gate| (gate.id, gate)).collect());
-                self.unreached = unreached;
-            }
+            self.follower.update(engine, now);
         });
     }
 

@@ -17,6 +17,7 @@ mod records;
 mod region;
 mod seed;
 mod settings;
+mod table_follower;
 
 pub use weir_gate_core::{Charge, Clearing, Key, Limit, Outcome, Remote, Verdict};
 pub use weir_proto::gate::v1::Level;

@@ -16,7 +16,7 @@ use tokio::{
     time::{MissedTickBehavior, interval, sleep, timeout},
 };
 use tracing::warn;
-use weir_gate_core::{Engine, GateId, Phase, TICK};
+use weir_gate_core::{Engine, GateId, Phase, TICK, Time};
 use weir_model::partition::StoreId;
 use weir_system::random_id;
 use weir_tls::{Credentials, Security, TlsFiles};
@@ -35,6 +35,7 @@ use crate::{
     },
     seed::Seed,
     settings::{FleetSettings, Settings, StartError},
+    table_follower::TableFollower,
 };
 
 /// The port on which gates of a fleet listen for each other by default.
@@ -48,17 +49,30 @@ const LAST_REQUESTS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum time that a stopping gate waits for its last write. Without that write, the file may claim partitions that
 /// the gate has handed over.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum time that a gate with a lease waits for links to all owners, before it counts as ready.
+/// Maximum time that a starting gate waits for a lease. Then it follows the table in its file.
+const LEASE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum time that a gate with a table waits for links to all owners, before it counts as ready.
 const LINK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum time that a starting server waits until the counters from all disks have reached their owners.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The progress of a server's start. It never goes back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Stage {
+    Starting,
+    /// The first lease is late, so the gate opens and accepts links without it.
+    Linking,
+    /// The gate has had no lease yet, and counts elastic limits by the table of its file or of another gate.
+    Unleased,
+    /// The server has reached the owners, in a fleet under a lease.
+    Ready,
+}
 
 /// The engine with its background tasks. They end when it is dropped.
 pub(crate) struct Membership {
     pub(crate) hub: Arc<Hub>,
     pub(crate) seed: Arc<ArcSwap<Seed>>,
-    /// True from the time when the server first reached the owners.
-    pub(crate) is_ready: watch::Receiver<bool>,
+    pub(crate) stage: watch::Receiver<Stage>,
     /// True while the node says that the host was removed from the fleet.
     pub(crate) is_removed: Arc<AtomicBool>,
     /// Is notified if the host has left the fleet of this gate's files.
@@ -91,7 +105,7 @@ impl Membership {
         let me = gate_id(greeting.number, None);
         let hub = Arc::new(Hub::new(me, Engine::new(me, settings.max_keys), None));
         let (mut tasks, mut accepting) = (JoinSet::new(), None);
-        tasks.spawn(tick(hub.clone()));
+        tasks.spawn(tick(hub.clone(), None));
         tasks.spawn(full_log::run(hub.clone(), settings.max_keys));
         let directory = settings.directory.as_deref();
         let keeper =
@@ -124,7 +138,7 @@ impl Membership {
         Ok(Self {
             hub,
             seed: Arc::new(ArcSwap::from_pointee(seed)),
-            is_ready: watch::channel(true).1,
+            stage: watch::channel(Stage::Ready).1,
             is_removed: Arc::default(),
             departure: Arc::default(),
             file: None,
@@ -175,23 +189,22 @@ impl Membership {
         let seed = Arc::new(ArcSwap::from_pointee(seed));
         let (gates, named_gates) = watch::channel(named::Named::new());
         let (is_removed, departure) = (Arc::<AtomicBool>::default(), Arc::<Notify>::default());
+        let follower = Arc::new(TableFollower::new(me, seed.clone(), gates));
         let client = LeaseClient {
             hub: hub.clone(),
             settings: fleet.clone(),
             certified,
             listening: listener.local_addr().map_err(failed)?,
-            seed: seed.clone(),
-            gates,
-            unreached: Vec::new(),
+            follower: follower.clone(),
             is_removed: is_removed.clone(),
             departure: departure.clone(),
             gap_log,
             lock: None,
         };
         let links = Links::new(hub.clone(), greeting, settings.timeout);
-        let (ready, is_ready) = watch::channel(false);
+        let (progress, stage) = watch::channel(Stage::Starting);
         let mut tasks = JoinSet::new();
-        tasks.spawn(tick(hub.clone()));
+        tasks.spawn(tick(hub.clone(), Some(follower)));
         tasks.spawn(full_log::run(hub.clone(), settings.max_keys));
         tasks.spawn(client.run());
         let regions = Some(tasks.spawn(regions::run(hub.clone(), fleet.socket.clone())));
@@ -202,17 +215,17 @@ impl Membership {
             fleet.socket.clone(),
             named_gates,
         ));
-        let starting = hub.clone();
+        let mut started = stage.clone();
+        tasks.spawn(reach_owners(hub.clone(), fleet.is_reload, progress));
         let accepting = Some(tasks.spawn(async move {
             // An earlier process may share the listener. Until this one accepts, its address leads there.
-            reach_owners(&starting).await;
-            ready.send_replace(true);
+            let _ = started.wait_for(|stage| *stage >= Stage::Linking).await;
             links.serve(listener, security).await;
         }));
         Ok(Self {
             hub,
             seed,
-            is_ready,
+            stage,
             is_removed,
             departure,
             file,
@@ -292,20 +305,37 @@ async fn hand_over(hub: &Hub) -> bool {
     true
 }
 
-/// Waits for the first lease, and then for links to all owners.
-async fn reach_owners(hub: &Hub) {
-    while !hub.with_engine(|engine, now| engine.has_lease(now)) {
-        sleep(TICK / 4).await;
+/// Waits for the first lease, and then for links to all owners. If the lease is late, the gate begins without it.
+async fn reach_owners(hub: Arc<Hub>, is_reload: bool, progress: watch::Sender<Stage>) {
+    let until = async |condition: fn(&Engine, Time) -> bool| {
+        while !hub.with_engine(|engine, now| condition(engine, now)) {
+            sleep(TICK / 4).await;
+        }
+    };
+    if !is_reload && !hub.wait_until(LEASE_TIMEOUT, Engine::has_lease).await {
+        hub.with_engine(Engine::follow_saved_table);
+        progress.send_replace(Stage::Linking);
+        until(|engine, _| engine.newest_table().is_some()).await;
+        // The table may name this gate's last run, so the links to all owners cannot end this wait.
+        if !hub.wait_until(LINK_TIMEOUT, Engine::has_lease).await {
+            warn!("no lease has arrived; counting elastic limits by the newest table of the gates");
+            progress.send_replace(Stage::Unleased);
+        }
     }
+    until(Engine::has_lease).await;
     hub.wait_until(LINK_TIMEOUT, |engine, _| {
         unreached_owners(engine, hub.me()) == 0
     })
     .await;
+    progress.send_replace(Stage::Ready);
 }
 
 /// Returns the number of partitions whose owner has no link to this gate.
 pub(crate) fn unreached_owners(engine: &Engine, me: GateId) -> usize {
-    let rows = engine.table().into_iter().flat_map(|table| &table.rows);
+    let rows = engine
+        .newest_table()
+        .into_iter()
+        .flat_map(|table| &table.rows);
     rows.filter(|(_, row)| row.owner.id != me && !engine.has_rows_of(row.owner.id))
         .count()
 }
@@ -359,11 +389,14 @@ fn security(settings: &Settings) -> Result<Security, StartError> {
     Ok(Security::Tls(credentials.announced_as("peers")))
 }
 
-async fn tick(hub: Arc<Hub>) {
+async fn tick(hub: Arc<Hub>, follower: Option<Arc<TableFollower>>) {
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        hub.with_engine(Engine::tick);
+        hub.with_engine(|engine, now| {
+            engine.tick(now);
+            follower.iter().for_each(|one| one.update(engine, now));
+        });
     }
 }

@@ -66,6 +66,8 @@ pub struct FleetSettings {
     pub advertise: Option<String>,
     /// The latest departure of the host from a fleet that the files have followed, in milliseconds since 1970.
     pub departure_ms: u64,
+    /// True if this process replaces a running one. That one serves better until this one has a lease.
+    pub is_reload: bool,
 }
 
 /// PEM files for mutual TLS between servers.

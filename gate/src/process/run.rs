@@ -206,6 +206,7 @@ async fn start_parts(
                 Some(_) => departure::followed(state_dir),
                 None => departure::follow(socket, state_dir).await,
             },
+            is_reload: predecessor.is_some(),
         });
     }
     if settings.fleet.is_none() && settings.peers.is_empty() && settings.directory.is_none() {

@@ -81,6 +81,22 @@ pub(super) fn links_stay_cut(seed: u64, broken: Option<Defect>) -> World {
     world
 }
 
+/// Kills the node beside an owner, which keeps its links and its clients.
+pub(super) fn node_stays_down(seed: u64, broken: Option<Defect>) -> World {
+    let mut world = fleet(seed, 3, broken);
+    world.gates.requests_per_step = 2;
+    world.run_until_ms(10_000);
+    let owner = world.row(0).expect("the fleet has formed").owner;
+    world.gates.oracle.is_undisturbed = false;
+    world.kill(
+        world.index_of_node[&owner.node],
+        false,
+        Duration::from_secs(60),
+    );
+    world.run_until_ms(22_000);
+    world
+}
+
 /// Lets all holders use most of their minimums in a limit that is large enough for blocks, with a burst every half
 /// second. A client without a minimum floods all gates meanwhile.
 pub(super) fn holders_return_in_a_flood(seed: u64, broken: Option<Defect>) -> World {

@@ -110,6 +110,8 @@ pub struct Count {
     pub is_over: bool,
     /// True if they were refused by a recent response of the owner.
     pub is_cached: bool,
+    /// True if they were refused although the limit may have room, as by a server's share.
+    pub is_undecided: bool,
     /// The count before the hits.
     pub before: u64,
     /// The count after them.
@@ -130,6 +132,7 @@ impl Count {
         Self {
             is_over: is_refused && !descriptor.is_negative_hits,
             is_cached: outcome.verdict == Verdict::OverCached,
+            is_undecided: outcome.verdict == Verdict::Unavailable,
             before: outcome.before,
             after: outcome.after,
             reset: outcome.reset,
@@ -226,6 +229,7 @@ impl<'a, M> Status<'a, M> {
         let crosses = rate.burst.is_none() && count.before < limit && limit < count.after;
         let (within, near, over) = match (count.is_over, crosses) {
             (false, _) => (total, count.after.saturating_sub(threshold), 0),
+            (true, _) if count.is_undecided => (0, 0, 0),
             (true, true) => {
                 let near = limit.saturating_sub(threshold.max(count.before));
                 (0, near, (count.after - limit).min(total))

@@ -66,6 +66,12 @@ impl Engine {
         self.statistics.charges += 1;
         let (id, mut pending) = self.request(charge, now);
         let charge = pending.ask.charge;
+        if charge.is_strict
+            && charge.hits > 0
+            && (self.ownership.fleet()).is_some_and(|fleet| fleet.refuses_strict(now.monotonic))
+        {
+            return Decision::Now(self.noted(Outcome::unavailable(charge)));
+        }
         match self.decide_as_owner(id, pending, now) {
             Local::Answered(answer) => return Decision::Now(self.noted(answer.outcome)),
             Local::Held => return Decision::Later(Ticket(id)),
@@ -156,7 +162,7 @@ impl Engine {
             self.held_slots.all.remove(&Slot { key, number });
         } else if receipt.epoch == Receipt::WITHOUT_OWNER {
             let block = Block { tokens, receipt };
-            let limit = charge.limit.share(self.ownership.servers(&self.links));
+            let limit = (charge.limit).share(self.ownership.servers(&self.links), tokens);
             deciding::refund(
                 &mut self.shares,
                 Charge { limit, ..charge },
@@ -220,12 +226,44 @@ impl Engine {
             };
         }
         if !self.owns(partition, now) {
-            return Local::NotOwner;
+            return self.decide_without_lease(id, pending, now);
         }
         match pending.ask.charge.is_in_world() {
             true => self.decide_worldwide(id, pending, now),
             false => self.decide_locally(id, pending, now),
         }
+    }
+
+    /// Rule 13: decides a request for an elastic limit that this gate counts, although it has no lease.
+    fn decide_without_lease(&mut self, id: u64, pending: Pending, now: Time) -> Local {
+        let ask @ Ask { charge, .. } = pending.ask;
+        // Loans between regions need a lease.
+        if charge.is_strict
+            || matches!(ask.errand, Errand::Foreign(..))
+            || !(self.ownership).counts_elastic(charge.key.partition(), self.links.me)
+        {
+            return Local::NotOwner;
+        }
+        let mut answer = match self.decide_locally(id, pending, now) {
+            Local::Answered(answer) if !charge.limit.is_slots() => answer,
+            other => return other,
+        };
+        let Outcome {
+            verdict, before, ..
+        } = answer.outcome;
+        let counts_excess = ask.is_admitted || charge.limit.counts_refusals();
+        if verdict == Verdict::Within || (verdict == Verdict::Over && counts_excess) {
+            let lent = answer.block.map_or(0, |block| block.tokens);
+            let counted = charge.with_hits(charge.hits.saturating_add(lent.into()));
+            self.counts.uncopied.charge(counted, Excess::Counted, now);
+        } else if verdict == Verdict::Over && !charge.undealt().exceeds(before) {
+            // Other regions may have the tokens.
+            if charge.limit.is_window() {
+                answer.outcome = Outcome::unavailable(charge);
+            }
+            answer.outcome.remote = Remote::Unreachable;
+        }
+        Local::Answered(answer)
     }
 
     /// Decides a request for a key of this server by its counter.
@@ -235,9 +273,14 @@ impl Engine {
         let epoch = self.ownership.epoch(charge.key.partition());
         let outcome = if charge.limit.is_slots() {
             let position = ask.slot;
+            // Without a fleet no limit can be made strict.
+            let is_hard = charge.is_strict || self.ownership.members().is_some();
             Some(Outcome {
                 receipt: Receipt::new(epoch, position),
-                ..self.counts.slots.grant(charge, ask.slot, now.monotonic)
+                ..self
+                    .counts
+                    .slots
+                    .grant(charge, ask.slot, is_hard, now.monotonic)
             })
         } else if !charge.is_strict {
             return Local::Answered(self.decide_elastic(ask, epoch, now));
@@ -390,6 +433,10 @@ impl Engine {
         } else if block.receipt.region.is_some() {
             self.refund_elsewhere(charge, block, now);
         } else if self.owns(partition, now) {
+            self.refund_as_owner(charge, block, now);
+        } else if !charge.is_strict && self.ownership.counts_elastic(partition, self.links.me) {
+            let epoch = self.ownership.epoch(partition);
+            deciding::refund(&mut self.counts.uncopied, charge, block, epoch, now);
             self.refund_as_owner(charge, block, now);
         }
     }

@@ -98,7 +98,7 @@ impl Detached {
 
     fn decide(&mut self, charge: Charge, excess: Excess, now: Time) -> Option<Outcome> {
         debug_assert_eq!(charge.key.partition(), self.partition);
-        // Rule 13, *one owner*: the lease holds.
+        // Without a lease the engine decides, since it notes the hits for a later owner.
         if now.monotonic >= self.ends_at || !Self::may_decide(&charge) {
             return None;
         }
@@ -152,6 +152,7 @@ impl Engine {
             Message::Status { .. }
             | Message::Counters { .. }
             | Message::Recovered(_)
+            | Message::Table(_)
             | Message::Backup(_) => Scope::All,
         }
     }

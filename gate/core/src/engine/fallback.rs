@@ -3,7 +3,7 @@
 use super::{charging::Decision, state::Engine};
 use crate::{
     GateId,
-    counter::{Counter, Excess},
+    counter::Excess,
     deciding,
     limit::{Charge, Outcome, Receipt, Remote, Verdict},
     links::{Output, Ticket},
@@ -157,27 +157,38 @@ impl Engine {
         self.statistics.without_owner += 1;
         let charge = ask.charge.with_hits(ask.charge.hits).without_headroom();
         let share = Charge {
-            limit: charge.limit.share(self.ownership.servers(&self.links)),
+            limit: (charge.limit).share(self.ownership.servers(&self.links), charge.tokens()),
+            // The overdraft of a quota stands for the earlier hits of the same request.
+            overdraft: if charge.limit.is_window() {
+                ask.charge.overdraft
+            } else {
+                0
+            },
             ..charge
         };
         let epoch = Receipt::WITHOUT_OWNER;
         if charge.limit.is_slots() {
             let position = ask.slot;
-            let outcome = Outcome::at(share, self.held_slots.count(charge.key), RENEWAL_PERIOD);
+            let held = self.held_slots.count(charge.key);
+            let outcome = match share.exceeds(held) && !charge.exceeds(held) {
+                true => Outcome::unavailable(charge),
+                false => Outcome::at(share, held, RENEWAL_PERIOD),
+            };
             return Outcome {
                 receipt: Receipt::new(epoch, position),
                 ..outcome
             };
         }
         let outcome = self.charge_share(charge, share, copied_count, now);
+        self.statistics.keys_refused += u64::from(outcome.verdict == Verdict::TooManyKeys);
         Outcome {
             receipt: deciding::receipt(charge, outcome, epoch, now),
-            ..self.noted(outcome)
+            ..outcome
         }
     }
 
     /// Charges this server's share, unless the limit is known to be used up. Admitted hits become a debt to the
-    /// next owner.
+    /// next owner. A refusal by the share alone does not show that the client is over its limit.
     fn charge_share(
         &mut self,
         charge: Charge,
@@ -195,14 +206,11 @@ impl Engine {
             known.saturating_add(debt.after),
             debt.reset.max(copy.reset).max(refill_time),
         );
-        if charge.hits > 0
-            && !self.fits_remainder(charge, known, debt.after, copied_count.is_some())
-        {
-            let reset = outcome.reset.max(Counter::first_outcome(charge, now).reset);
-            return Outcome::refusal(Verdict::Over, charge, reset);
-        }
         if outcome.verdict == Verdict::Over || charge.hits <= 0 {
             return outcome;
+        }
+        if !self.fits_remainder(charge, known, debt.after, copied_count.is_some()) {
+            return Outcome::unavailable(charge);
         }
         let mut result = self.shares.charge(share, Excess::Dropped, now);
         if result.verdict == Verdict::Within {
@@ -210,6 +218,7 @@ impl Engine {
         }
         match result.verdict {
             Verdict::Within => outcome,
+            Verdict::Over => Outcome::unavailable(charge),
             verdict => Outcome::refusal(verdict, charge, result.reset),
         }
     }

@@ -23,6 +23,19 @@ impl Ownership {
         }
     }
 
+    /// Returns true if the server `me` counts the elastic limits of a partition.
+    pub(super) fn counts_elastic(&self, partition: Partition, me: GateId) -> bool {
+        match self {
+            Self::Members(members) => members.owns(partition),
+            Self::Fleet(fleet) => fleet.counts_elastic(partition, me),
+        }
+    }
+
+    /// Returns true for a gate of a fleet without a lease.
+    pub(super) fn lacks_lease(&self, now: Duration) -> bool {
+        self.fleet().is_some_and(|fleet| !fleet.has_lease(now))
+    }
+
     /// Returns true while a partition's requests wait for the counts and rows of other servers.
     pub(super) fn is_closed_for(&self, partition: Partition) -> bool {
         self.members()

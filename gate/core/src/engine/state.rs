@@ -172,7 +172,7 @@ impl Engine {
                 _,
             ) => self.give_back(charge, block, hops, now),
             (Message::Slots { slots, hops }, _) => self.renew_slots(slots, hops, now),
-            (Message::Status { has_lease, .. }, Ownership::Fleet(_)) => peer.had_lease = has_lease,
+            (Message::Status { has_lease, .. }, Ownership::Fleet(_)) => peer.note_status(has_lease),
             (Message::Status { phase, rows, .. }, Ownership::Members(members)) => {
                 if members.accept_status(from, phase, &rows) {
                     self.settle_owners(now);
@@ -212,8 +212,12 @@ impl Engine {
                     EngineState::new(&mut self.counts, &mut self.links, now),
                 );
             }
+            (Message::Table(table), Ownership::Fleet(_)) => {
+                peer.received_table = Some(table.version);
+                self.follow_table(table, now);
+            }
             (Message::Backup(message), _) => self.accept_backup(from, message, now),
-            (Message::Replication { .. } | Message::Recovered(_), _) => {}
+            (Message::Replication { .. } | Message::Recovered(_) | Message::Table(_), _) => {}
         }
     }
 
@@ -372,7 +376,7 @@ impl Engine {
         if let Some(fleet) = self.ownership.fleet_mut() {
             fleet.tick(EngineState::new(&mut self.counts, &mut self.links, now));
             if let Some(table) = fleet
-                .table()
+                .newest_table()
                 .filter(|_| !fleet.breaks(Mutation::ReachIgnored))
             {
                 self.reach.tick(table, &self.links, now.monotonic);
@@ -389,7 +393,7 @@ impl Engine {
         self.links.outputs.drain(..)
     }
 
-    /// Returns true if this server counts a partition now.
+    /// Returns true if this server counts all limits of a partition now. In a fleet that needs a lease.
     #[must_use]
     pub fn owns(&self, partition: Partition, now: Time) -> bool {
         self.ownership.owns(partition, now.monotonic)
@@ -435,9 +439,10 @@ impl Engine {
             elastic,
             strict,
             debts,
+            uncopied,
             ..
         } = &self.counts;
-        for table in [elastic, strict, debts, &self.shares] {
+        for table in [elastic, strict, debts, uncopied, &self.shares] {
             table.check_invariants();
         }
         if let Some(members) = self.ownership.members() {
@@ -482,7 +487,7 @@ impl Engine {
                     .get(to)
                     .is_some_and(|peer| !peer.has_overdue() && !peer.is_silent(now.monotonic))
             });
-            if to.is_some() || self.takes_debts(partition, now) {
+            if to.is_some() || self.takes_debts(partition) {
                 let debts = self.counts.debts.take(partition, now);
                 paid += debts.len();
                 match to {
@@ -494,14 +499,18 @@ impl Engine {
     }
 
     /// Debts wait for the copies of other servers, since a higher count would swallow them.
-    fn takes_debts(&self, partition: Partition, now: Time) -> bool {
-        self.owns(partition, now) && !self.ownership.is_closed_for(partition)
+    fn takes_debts(&self, partition: Partition) -> bool {
+        self.ownership.counts_elastic(partition, self.links.me)
+            && !self.ownership.is_closed_for(partition)
     }
 
     /// Adds counters from a message to this server's own. Those of other owners are debts.
     fn add_counters(&mut self, counters: Vec<(Key, Counter)>, now: Time) {
         for (key, counter) in counters {
-            let has_room = if self.takes_debts(key.partition(), now) {
+            let has_room = if self.takes_debts(key.partition()) {
+                if self.ownership.lacks_lease(now.monotonic) {
+                    self.counts.uncopied.merge(key, counter, now);
+                }
                 let has_room = self.counts.elastic_with_room().merge(key, counter, now);
                 self.note_change(key, now);
                 has_room
@@ -596,10 +605,27 @@ impl Engine {
         (counters, self.ownership.epoch(partition), &self.regions)
     }
 
-    /// Sets the table that the gate has found in its file. It grants nothing, and is only offered to the leader.
+    /// Sets the table that the gate has found in its file. It grants nothing, and is offered to the leader.
     pub fn set_saved_table(&mut self, table: Option<Shared<partition::Table>>) {
         if let Some(fleet) = self.ownership.fleet_mut() {
             fleet.saved_table = table;
+        }
+    }
+
+    /// Follows the table in the file, unless the gate has a newer one. Call it when the first lease is overdue.
+    pub fn follow_saved_table(&mut self, now: Time) {
+        if let Some(table) = (self.ownership.fleet()).and_then(|fleet| fleet.saved_table.clone()) {
+            self.follow_table(table, now);
+        }
+    }
+
+    fn follow_table(&mut self, table: Shared<partition::Table>, now: Time) {
+        if let Some(fleet) = self.ownership.fleet_mut() {
+            fleet.follow(
+                table,
+                EngineState::new(&mut self.counts, &mut self.links, now),
+            );
+            self.settle_owners(now);
         }
     }
 
@@ -614,10 +640,6 @@ impl Engine {
         };
         self.readiness.is_cut_off = lease.is_cut_off;
         self.readiness.is_lossy = lease.verdict.is_lossy;
-        if fleet.table().is_none() {
-            // Keys of the time before have another seed.
-            Partition::all().for_each(|partition| self.counts.debts.clear(partition));
-        }
         fleet.accept_lease(
             lease,
             EngineState::new(&mut self.counts, &mut self.links, now),
@@ -725,6 +747,12 @@ impl Engine {
     #[must_use]
     pub fn table(&self) -> Option<&partition::Table> {
         self.ownership.fleet()?.table()
+    }
+
+    /// Returns the table that names the owners of elastic limits. Without a lease it may be that of another gate.
+    #[must_use]
+    pub fn newest_table(&self) -> Option<&partition::Table> {
+        self.ownership.fleet()?.newest_table()
     }
 
     /// Returns true while the lease holds.

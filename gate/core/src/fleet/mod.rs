@@ -3,6 +3,7 @@
 //! | file | content |
 //! | --- | --- |
 //! | `lease.rs` | the table, and the time until which it holds |
+//! | `unleased.rs` | the tables that gates without a lease receive from others |
 //! | `role.rs` | this gate's role in one partition, and the hand-over between owner and backup |
 //! | `stream.rs` | both ends of the copies to one replica |
 //! | `strict.rs` | marks, and answers that wait for them |
@@ -18,5 +19,6 @@ mod role;
 mod state;
 mod stream;
 mod strict;
+mod unleased;
 
 pub(crate) use state::{EngineState, Fleet};

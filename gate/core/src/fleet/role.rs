@@ -20,7 +20,7 @@ use crate::{
     deciding,
     key::Key,
     limit::{Charge, Outcome, Verdict},
-    links::Output,
+    links::{Links, Output},
     message::{Block, Record, RecordKind, Recovered, Replication},
     peer::Pending,
     rules::Mutation,
@@ -44,7 +44,7 @@ enum Move {
 #[derive(Debug)]
 pub(super) struct Role {
     partition: Partition,
-    /// True if this gate counts while its lease holds.
+    /// True if this gate counts. Strict limits also need its lease.
     pub(super) is_counting: bool,
     /// The number of times that this gate has begun or ceased to count, or has received another epoch.
     pub(super) tenure: u64,
@@ -162,6 +162,13 @@ impl Role {
             Some(Move::HandedOver) => row.backup.map(|backup| backup.gate.id),
             _ => Some(row.owner.id),
         }
+    }
+
+    /// Returns true if the backup receives the changes of this owner.
+    pub(super) fn reaches_backup(&self, row: &Row, links: &Links, now: Duration) -> bool {
+        let backup = row.backup.map(|backup| backup.gate.id);
+        let backup = backup.filter(|&gate| self.is_counting && !links.is_silent(gate, now));
+        (self.streams.iter()).any(|one| Some(one.channel.gate) == backup && one.is_started())
     }
 
     /// Notes a changed counter of an elastic limit for the next copy.
@@ -387,8 +394,8 @@ impl Role {
     }
 
     pub(super) fn tick(&mut self, row: &Row, store: StoreId, cx: &mut Context<'_>) {
+        self.copy_changes(cx);
         if self.is_counting {
-            self.copy_changes(cx);
             self.start_copies(cx);
             self.strict.sweep(&mut self.streams, cx);
         }
@@ -430,7 +437,8 @@ impl Role {
                 records.push(Record::new(key, counter, RecordKind::Elastic, cx.now));
             }
         }
-        if !records.is_empty() {
+        // A gate that owns the partition only by another gate's table has no replicas.
+        if !records.is_empty() && self.is_counting {
             self.streams
                 .iter_mut()
                 .for_each(|stream| stream.send(&records, 0, cx));

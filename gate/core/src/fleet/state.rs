@@ -19,6 +19,7 @@ use super::{
     lease::Lease,
     role::Role,
     stream::Channel,
+    unleased::{self, Followed},
 };
 use crate::{
     counts::Counts,
@@ -45,7 +46,9 @@ impl<'a> EngineState<'a> {
     }
 }
 
-/// A gate's lease and roles. It has one role for each row of the table.
+/// A gate's lease and roles. It has one role for each row of the leader's table.
+///
+/// Invariant: `followed` has no table while the lease holds.
 #[derive(Debug)]
 pub(crate) struct Fleet {
     store: StoreId,
@@ -53,6 +56,7 @@ pub(crate) struct Fleet {
     lease: Lease,
     /// The table in the file, until the leader has sent one.
     pub(crate) saved_table: Option<Shared<Table>>,
+    followed: Followed,
     roles: Vec<Role>,
     condition: Condition,
     common: Common,
@@ -65,6 +69,7 @@ impl Fleet {
             phase: GatePhase::Serving,
             lease: Lease::default(),
             saved_table: None,
+            followed: Followed::default(),
             roles: Vec::new(),
             condition: Condition::default(),
             common: Common {
@@ -90,6 +95,17 @@ impl Fleet {
         Some(&self.lease.table).filter(|table| !table.rows.is_empty())
     }
 
+    /// Returns the table that names the owners of elastic limits.
+    pub(crate) fn newest_table(&self) -> Option<&Table> {
+        self.followed.table.as_deref().or_else(|| self.table())
+    }
+
+    /// Returns a row of the followed table, if the role of its partition has an earlier one.
+    fn newer_row(&self, partition: Partition) -> Option<&Row> {
+        let row = self.followed.table.as_ref()?.row(partition)?;
+        (self.lease.table.row(partition) != Some(row)).then_some(row)
+    }
+
     pub(crate) fn has_lease(&self, now: Duration) -> bool {
         self.lease.holds(now) && self.phase != GatePhase::Retired
     }
@@ -107,25 +123,50 @@ impl Fleet {
     }
 
     pub(crate) fn gates(&self) -> NonZeroU32 {
-        NonZeroU32::new(self.lease.table.gates).unwrap_or(NonZeroU32::MIN)
+        let gates = self.newest_table().map_or(0, |table| table.gates);
+        NonZeroU32::new(gates).unwrap_or(NonZeroU32::MIN)
     }
 
     pub(crate) fn epoch(&self, partition: Partition) -> u64 {
-        self.lease.table.row(partition).map_or(0, |row| row.epoch)
+        let row = self.newest_table().and_then(|table| table.row(partition));
+        row.map_or(0, |row| row.epoch)
     }
 
-    /// Rule 13, *one owner*: returns true if this gate may count a partition now.
+    /// Rule 13, *one owner*: returns true if this gate may count the strict limits of a partition now.
     pub(crate) fn owns(&self, partition: Partition, now: Duration) -> bool {
         let role = self.roles.get(partition.index());
         role.is_some_and(|role| role.is_counting)
             && (self.has_lease(now) || self.breaks(Mutation::LeaseUnchecked))
     }
 
+    /// Returns true if this gate counts the elastic limits of a partition, which needs no lease.
+    pub(crate) fn counts_elastic(&self, partition: Partition, me: GateId) -> bool {
+        self.phase != GatePhase::Retired
+            && match self.newer_row(partition) {
+                Some(row) => row.owner.id == me,
+                None => (self.roles.get(partition.index())).is_some_and(|role| role.is_counting),
+            }
+    }
+
+    /// Returns true if this gate admits none of its own clients under a strict limit, since its table may be
+    /// outdated. A gate that stops gets no further lease, and leaves the decision to the owners.
+    pub(crate) fn refuses_strict(&self, now: Duration) -> bool {
+        self.phase == GatePhase::Serving
+            && !self.lease.holds(now)
+            && !self.breaks(Mutation::LeaseUnchecked)
+    }
+
     /// Returns the gate that receives a partition's requests, if there is a link to it. A stopping owner accepts
     /// no new link, so the backup of a moving row stands in for it.
     pub(crate) fn route(&self, partition: Partition, links: &Links) -> Option<GateId> {
-        let row = self.lease.table.row(partition)?;
-        let first = self.roles.get(partition.index())?.route(row)?;
+        let (row, first) = match self.newer_row(partition) {
+            Some(row) if row.owner.id == links.me => return None,
+            Some(row) => (row, row.owner.id),
+            None => {
+                let row = self.lease.table.row(partition)?;
+                (row, self.roles.get(partition.index())?.route(row)?)
+            }
+        };
         let heir = row
             .backup
             .filter(|_| row.is_moving)
@@ -151,7 +192,75 @@ impl Fleet {
         self.table().is_none_or(|table| table.needs(self.store))
     }
 
-    pub(crate) fn accept_lease(
+    pub(crate) fn accept_lease(&mut self, lease: &GateLease, parts: EngineState<'_>) {
+        self.change_table(parts, |fleet, parts| fleet.apply_lease(lease, parts));
+    }
+
+    /// Follows the table of another gate or of the file, if this gate has no lease and no table as new.
+    pub(crate) fn follow(&mut self, table: Shared<Table>, parts: EngineState<'_>) {
+        let own = self.newest_table();
+        if !own.is_none_or(|own| is_newer(&table, own))
+            || self.lease.holds(parts.now.monotonic)
+            || self.breaks(Mutation::NewerTableIgnored)
+        {
+            return;
+        }
+        self.change_table(parts, |fleet, _| fleet.followed.table = Some(table));
+    }
+
+    /// Calls `change`, and hands the hits that only this gate has to the owners that have replaced it.
+    fn change_table(
+        &mut self,
+        EngineState { counts, links, now }: EngineState<'_>,
+        change: impl FnOnce(&mut Self, EngineState<'_>),
+    ) {
+        let seed = self.newest_table().map(|table| table.seed);
+        let uncopied = Partition::all().filter(|&one| counts.uncopied.has_counters(one));
+        let epochs = Vec::from_iter(uncopied.map(|one| (one, self.epoch(one))));
+        change(self, EngineState::new(counts, links, now));
+        let Some(table) = self.newest_table() else {
+            return;
+        };
+        if seed != Some(table.seed) {
+            // Keys of the time before have another seed.
+            for partition in Partition::all() {
+                counts.debts.clear(partition);
+                counts.uncopied.clear(partition);
+            }
+        }
+        for (partition, epoch) in epochs {
+            let Some(row) = table.row(partition).filter(|row| row.epoch != epoch) else {
+                continue;
+            };
+            let hits = counts.uncopied.take(partition, now);
+            // The owner of a row with a gap receives whole counters.
+            if row.owner.id != links.me && !row.awaits(self.store) {
+                for (key, counter) in hits {
+                    counts.debts.merge(key, counter, now);
+                }
+            }
+        }
+        unleased::spread(table, links);
+    }
+
+    /// Forgets the hits that no later owner will lack, and does the other work for gates without a lease.
+    fn tick_unleased(&mut self, EngineState { counts, links, now }: EngineState<'_>) {
+        for (role, &(partition, ref row)) in self.roles.iter().zip(&self.lease.table.rows) {
+            if counts.uncopied.has_counters(partition)
+                && (self.lease.holds(now.monotonic)
+                    || !self.counts_elastic(partition, links.me)
+                    || role.reaches_backup(row, links, now.monotonic))
+            {
+                counts.uncopied.clear(partition);
+            }
+        }
+        self.followed.fill_gaps(self.store, counts, links, now);
+        if let Some(table) = self.newest_table() {
+            unleased::spread(table, links);
+        }
+    }
+
+    fn apply_lease(
         &mut self,
         lease: &GateLease,
         EngineState { counts, links, now }: EngineState<'_>,
@@ -168,6 +277,11 @@ impl Fleet {
             .map(|(partition, row)| (*partition, row.epoch))
             .collect();
         let changed = self.lease.accept(lease);
+        if let Some((followed, own)) = self.followed.table.as_deref().zip(self.table())
+            && (self.lease.holds(now.monotonic) || !is_newer(followed, own))
+        {
+            self.followed = Followed::default();
+        }
         let is_replaced = |&(partition, epoch): &(Partition, u64)| {
             let row = self.lease.table.row(partition);
             row.is_some_and(|row| row.epoch != epoch && row.owner.id != links.me)
@@ -356,7 +470,9 @@ impl Fleet {
         self.follow_disk(EngineState::new(parts.counts, parts.links, parts.now));
         self.common.copy_budget = COPY_BUDGET;
         let store = self.store;
-        self.with_all(parts, |role, row, cx| role.tick(row, store, cx));
+        let roles = EngineState::new(parts.counts, parts.links, parts.now);
+        self.with_all(roles, |role, row, cx| role.tick(row, store, cx));
+        self.tick_unleased(parts);
     }
 
     /// Stops counting for good, and writes all counters.
@@ -459,4 +575,9 @@ impl Fleet {
         }
         self.common.journal.flush(links, now);
     }
+}
+
+/// Returns true if a table continues another one.
+fn is_newer(table: &Table, other: &Table) -> bool {
+    table.seed == other.seed && table.position() > other.position()
 }

@@ -9,11 +9,11 @@ use weir_gate_core::{
     Answer, Ask, Backup, Block, Boundaries, Charge, Clearing, GateId, Key, Limit, Message, Outcome,
     Partition, Phase, Receipt, Recovered, Remote, Replication, Row, Sharing, Slot, Verdict,
 };
-use weir_model::partition::StoreId;
+use weir_model::{message::Shared, partition::StoreId};
 use weir_proto::{
     WireError,
     gate::v1::{self, Frame, backup, frame::Kind, replication::Content},
-    partitions::{decode_partition, decode_version, encode_version},
+    partitions::{decode_partition, decode_version, encode_version, whole_table},
 };
 
 use self::regions::{decode_errand, decode_region, encode_errand, encode_region};
@@ -82,6 +82,7 @@ pub(super) fn encode(message: Message) -> Frame {
         Message::Backup(content) => Kind::Backup(v1::Backup {
             content: Some(encode_backup(content)),
         }),
+        Message::Table(table) => Kind::Table((&*table).into()),
         Message::Recovered(part) => Kind::Recovered(v1::Recovered {
             partition: part.partition.0.into(),
             store: part.store.0,
@@ -156,6 +157,7 @@ pub(super) fn decode(frame: Frame) -> Result<Option<Message>, WireError> {
             }
         }
         Some(Kind::Backup(message)) => return message.content.map(decode_backup).transpose(),
+        Some(Kind::Table(table)) => Message::Table(Shared::new(whole_table(table)?)),
         Some(Kind::Recovered(part)) => Message::Recovered(Recovered {
             partition: decode_partition(part.partition)?,
             store: StoreId(part.store),

@@ -1,8 +1,9 @@
 //! `block_for` in a fleet.
 
 use nix::sys::signal::Signal;
+use weir_testkit::FleetGate as _;
 
-use super::hosts::EchoFleet;
+use super::hosts::{EchoFleet, gate_beside};
 use crate::gateway::{
     admission::blocks::{BLOCKING, Block},
     support::until,
@@ -55,6 +56,26 @@ async fn an_elastic_block_survives_the_kill_of_the_only_gate() {
     })
     .await;
     block.holds_at(&fleet.gates[0]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_counters_of_a_strict_limit_block_no_key() {
+    let mut fleet =
+        EchoFleet::<1>::start(&format!("{BLOCKING}promise = 'strict'"), |gate| gate).await;
+    fleet.stop(0, Signal::SIGKILL).await;
+    let mut empty = gate_beside(&fleet.nodes[0]);
+    empty.spawn();
+    empty.wait_until_ready();
+    empty
+        .metric_reaches("weir_partitions_incomplete", 256.0)
+        .await;
+    // The lost bucket starts empty, and a request that found it so would start a block.
+    until("the bucket has refilled", async || {
+        let arguments = ["explain", "GET", "http://a.test/", "--client", "127.0.0.1"];
+        fleet.weir(0, &arguments)["limits"][0]["verdict"] == "admits"
+    })
+    .await;
+    assert_eq!(empty.get("/", &[]).await.status, 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -16,3 +16,4 @@ mod readiness;
 mod rollout;
 mod strict;
 mod traffic;
+mod unleased;

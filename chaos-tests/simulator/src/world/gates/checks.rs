@@ -184,6 +184,7 @@ impl World {
     /// Notes which partitions have all that their requests need, and checks that the faults' end brings this.
     pub(super) fn observe_health(&mut self) {
         self.note_starts_apart();
+        self.observe_reach();
         let active: Vec<_> = self.gates.processes.values().filter(is_active).collect();
         let apart_at = active.iter().map(|one| one.started_apart_at).max();
         let pairs = active

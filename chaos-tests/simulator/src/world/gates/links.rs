@@ -121,7 +121,7 @@ impl World {
         let process = &self.gates.processes[&gate];
         let rows = process
             .engine
-            .table()
+            .newest_table()
             .into_iter()
             .flat_map(|table| &table.rows);
         let named = rows.flat_map(|(_, row)| row.gates());

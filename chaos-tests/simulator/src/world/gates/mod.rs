@@ -10,9 +10,9 @@
 //! | `limits.rs`, `traffic.rs`, `minimums.rs` | request limits, and their clients |
 //! | `faults.rs`, `churn.rs` | failures and planned changes |
 //! | `oracle.rs`, `accounts.rs` | the checks of answers |
-//! | `checks.rs`, `lineage.rs`, `second_fleet.rs`, `split.rs` | the checks of owners, files and committed tables |
+//! | `checks.rs`, `lineage.rs`, `second_fleet.rs`, `split.rs`, `unleased.rs` | the checks of owners, files and committed tables |
 //!
-//! The oracle uses no arithmetic of `weir-gate-core`. Its checks are G1 to G11 in `docs/internals/protocol.md`.
+//! The oracle uses no arithmetic of `weir-gate-core`. Its checks are G1 to G12 in `docs/internals/protocol.md`.
 
 pub(crate) mod accounts;
 mod checks;
@@ -30,3 +30,4 @@ mod shell;
 mod split;
 pub mod state;
 mod traffic;
+mod unleased;

@@ -10,6 +10,7 @@ use super::{
     accounts::{Account, Request},
     limits::{Customer, DAY_S, USED_PARTITIONS},
     lineage::Lineage,
+    unleased::Reached,
 };
 use crate::{oracle::CLOCK_SPEED, settings::Settings};
 
@@ -32,6 +33,7 @@ pub(crate) struct Answer {
     pub(super) outcome: Outcome,
     pub(crate) at: Nanos,
     pub(super) gate: GateId,
+    pub(super) has_lease: bool,
     /// The number of gates in that gate's table, and its wall clock.
     pub(super) gates: u32,
     pub(super) unix: Duration,
@@ -64,6 +66,17 @@ impl Answer {
         // Both times are rounded outward, since a corrected clock is an estimate.
         (earliest.as_secs()..=latest.as_secs() + 1 + length_s).contains(&end_s)
     }
+}
+
+/// The gates whose admissions an account sums up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Decider {
+    /// The owners in the committed tables.
+    Owners,
+    /// The owner of this epoch, after the leader has replaced it.
+    Replaced(u64),
+    /// A gate without an owner.
+    Share(GateId),
 }
 
 /// The most that an account may admit, in parts of the limit's larger numbers (G9).
@@ -129,6 +142,8 @@ pub struct Tally {
     pub requests: u64,
     /// Those of them that needed an owner's answer, since their partition had been healthy for a second.
     pub requests_when_healthy: u64,
+    /// Those of elastic limits at gates without a lease that needed an owner's answer, since all gates reached it.
+    pub requests_without_lease: u64,
     /// Those that gates decided by their shares, or refused without a decision.
     pub requests_without_owner: u64,
     /// Refusals of strict quotas whose counters were lost with owner and backup.
@@ -154,6 +169,7 @@ impl Add for Tally {
         Self {
             requests: self.requests + other.requests,
             requests_when_healthy: self.requests_when_healthy + other.requests_when_healthy,
+            requests_without_lease: self.requests_without_lease + other.requests_without_lease,
             requests_without_owner: self.requests_without_owner + other.requests_without_owner,
             requests_in_gaps: self.requests_in_gaps + other.requests_in_gaps,
             requests_within_minimums: self.requests_within_minimums
@@ -176,6 +192,7 @@ pub(super) struct History {
     pub(super) lost_steps: u64,
     /// The time since which all gates have what they need to decide its requests.
     pub(super) healthy_since: Option<Nanos>,
+    pub(super) reached: Option<Reached>,
     /// The time of the latest commit that changed its row.
     pub(super) changed_at: Nanos,
     /// The last time at which a gate's row had a gap.
@@ -209,8 +226,7 @@ pub struct RequestOracle {
     pub(super) histories: [History; USED_PARTITIONS],
     pub(super) counts: BTreeMap<Customer, Count>,
     pub(crate) lineage: Lineage,
-    /// The accounts of keys. Decisions without an owner have one for each gate.
-    accounts: BTreeMap<(Customer, Option<GateId>), Account>,
+    accounts: BTreeMap<(Customer, Decider), Account>,
     /// Admitted requests that wait for their tokens, with the times at which they pass.
     held: Vec<Answer>,
 }
@@ -263,6 +279,7 @@ impl RequestOracle {
         }
         for history in self.histories.iter_mut().filter(|_| are_both_running) {
             history.healthy_since = None;
+            history.reached = None;
         }
     }
 
@@ -281,10 +298,11 @@ impl RequestOracle {
         self.tally.requests_without_owner += u64::from(!outcome.has_owner());
         self.latest.insert(customer, *outcome);
         if !outcome.has_owner() {
-            let share = self.accounts.entry((customer, Some(answer.gate)));
+            let share = self.accounts.entry((customer, Decider::Share(answer.gate)));
             share.or_default().divide_between(answer.gates);
         }
         self.judge_refusal(answer)?;
+        self.judge_elastic_owner(answer)?;
         // Loans move the counts of a worldwide quota, so only the oracle over all regions can judge them.
         let is_quota = matches!(request.charge.limit, Limit::Quota { .. });
         if request.charge.is_strict && is_quota && !request.charge.is_in_world() {
@@ -353,6 +371,26 @@ impl RequestOracle {
         Ok(())
     }
 
+    /// Checks G12: the owner in the newest table decides an elastic limit while all gates reach it.
+    fn judge_elastic_owner(&mut self, answer: &Answer) -> Result<(), Finding> {
+        let Answer {
+            request, outcome, ..
+        } = answer;
+        let reached = self.histories[request.customer.partition].reached;
+        let is_due = |reached: &Reached| reached.since + RECOVERY_TIME <= request.at;
+        let Some(reached) = reached.filter(|one| is_due(one) && !request.charge.is_strict) else {
+            return Ok(());
+        };
+        self.tally.requests_without_lease += u64::from(!answer.has_lease);
+        if !outcome.has_owner() || outcome.receipt.epoch != reached.epoch {
+            return Err(("G12", format!("the owner has not decided: {reached:?}")));
+        }
+        if request.customer.limit().is_roomy && outcome.verdict != Verdict::Within {
+            return Err(("G12", "a key with free tokens is refused".to_owned()));
+        }
+        Ok(())
+    }
+
     /// Checks G3 and G8: the owner's count has all confirmed hits, and at most one step more for each failure.
     fn judge_count(
         &mut self,
@@ -400,20 +438,34 @@ impl RequestOracle {
 
     fn judge_admission(&mut self, answer: &Answer) -> Result<(), Finding> {
         let customer = answer.request.customer;
-        let sharer = answer.is_by_share().then_some(answer.gate);
-        let (part, failures) = match sharer {
-            Some(_) => (1.0 / f64::from(answer.gates), &[][..]),
-            None if customer.limit().is_strict => (1.0, &[][..]),
-            None => (
+        let (limit, epoch) = (customer.limit(), answer.outcome.receipt.epoch);
+        let row = (self.table.as_ref()).and_then(|table| table.rows.get(customer.partition));
+        let decider = if answer.is_by_share() {
+            Decider::Share(answer.gate)
+        } else if !limit.is_strict && row.is_some_and(|(_, row)| row.epoch != epoch) {
+            Decider::Replaced(epoch)
+        } else {
+            Decider::Owners
+        };
+        let (part, failures) = match decider {
+            Decider::Share(_) => (1.0 / f64::from(answer.gates), &[][..]),
+            Decider::Owners if limit.is_strict => (1.0, &[][..]),
+            Decider::Replaced(_) => (WITH_EXCESS, &[][..]),
+            Decider::Owners => (
                 WITH_EXCESS,
                 &self.histories[customer.partition].failures[..],
             ),
         };
+        // A share holds at least one request.
+        let one_request = limit.max_hits as f64 / limit.larger.capacity() as f64;
         let bound = Bound {
             rate: part,
-            capacity: part,
+            capacity: part.max(one_request.min(1.0)),
             failures,
         };
-        bound.judge(self.accounts.entry((customer, sharer)).or_default(), answer)
+        bound.judge(
+            self.accounts.entry((customer, decider)).or_default(),
+            answer,
+        )
     }
 }

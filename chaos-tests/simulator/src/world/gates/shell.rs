@@ -226,6 +226,7 @@ impl World {
             self.with_engine(gate, |engine, now| engine.accept_lease(&lease, now));
             if lease.changes.is_some() {
                 self.dial_named(gate);
+                self.observe_reach();
             }
             self.check_owners();
         }

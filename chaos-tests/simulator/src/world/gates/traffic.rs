@@ -131,11 +131,12 @@ impl World {
             outcome,
             at: self.now,
             gate,
-            gates: process.engine.table().map_or(1, |table| table.gates),
+            has_lease: process.engine.has_lease(self.gate_time(process.host)),
+            gates: process.engine.newest_table().map_or(1, |table| table.gates),
             unix: self.gate_time(process.host).unix,
         };
         let limit = request.customer.limit();
-        if outcome.verdict == Verdict::Unavailable
+        if (limit.is_strict && outcome.verdict == Verdict::Unavailable)
             || (limit.is_roomy && outcome.verdict != Verdict::Within)
         {
             let latest = self.gates.refused_at.entry(process.host).or_default();

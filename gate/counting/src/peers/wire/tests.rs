@@ -7,7 +7,10 @@ use weir_gate_core::{
     Bucket, Call, Counter, Demand, Errand, Grant, MAX_COUNTERS_PER_MESSAGE, Purpose, Record,
     RecordKind, RegionId, Reply, Window,
 };
-use weir_model::{Term, partition::Version};
+use weir_model::{
+    NodeId, Term,
+    partition::{self, Version},
+};
 
 use super::{regions::*, *};
 
@@ -159,6 +162,7 @@ fn messages_survive_the_wire() {
             rows: vec![(Partition(255), ROW)],
             has_lease: true,
         },
+        Message::Table(Shared::new(table())),
         Message::Ask { id: 1, ask },
         with_errand(Errand::Local),
         with_errand(Errand::MayWait),
@@ -189,6 +193,29 @@ fn messages_survive_the_wire() {
         },
     ] {
         assert_eq!(decode(encode(message.clone())), Ok(Some(message)));
+    }
+}
+
+fn table() -> partition::Table {
+    let owner = partition::Gate {
+        id: GateId(4),
+        node: NodeId::from_u128(5),
+        store: StoreId(6),
+        address: ([192, 0, 2, 1], 7947).into(),
+    };
+    let row = partition::Row {
+        version: Version::default(),
+        epoch: 3,
+        owner,
+        backup: None,
+        next_backup: None,
+        is_moving: false,
+        gaps: Vec::new(),
+    };
+    partition::Table {
+        seed: [1, 2],
+        rows: vec![(Partition(0), row)],
+        ..partition::Table::default()
     }
 }
 
