@@ -21,6 +21,7 @@ mod replication;
 pub mod requests;
 pub mod rpc;
 pub mod serve;
+mod slots;
 pub mod start;
 #[cfg(feature = "otlp")]
 mod traces;

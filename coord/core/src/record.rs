@@ -185,6 +185,9 @@ pub struct LiveRecord {
     /// The group of hosts that may fail together, if the node file names one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
+    /// The slots for limits in its kernel. `None` without interfaces, and from versions that leave it out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limit_slots: Option<u32>,
 }
 
 impl LiveRecord {

@@ -177,6 +177,7 @@ fn a_distant_candidate_gives_way_once_for_each_newcomer_while_the_leader_is_hear
         boot_id: String::new(),
         reads: 0,
         zone: None,
+        limit_slots: None,
     };
     let incarnation = Incarnation(7);
     node.set_live(vec![LiveNode {

@@ -10,7 +10,7 @@ use weir_coord_core::{
     trial::Countdown,
 };
 
-use weir_model::{Nanos, health::FleetClock};
+use weir_model::{Nanos, Policy, PolicyVersion, health::FleetClock};
 
 use super::{Connection, Fleet};
 use crate::zookeeper::{Notes, ZooKeeperHandle};
@@ -123,6 +123,12 @@ impl Fleet {
     pub fn obstacle(&self) -> Option<String> {
         let refusal = || self.obstacles.refusal.as_ref().map(ToString::to_string);
         self.obstacles.unreachable.clone().or_else(refusal)
+    }
+
+    /// Returns the active policy according to ZooKeeper, and the next one if there is one.
+    #[must_use]
+    pub fn policies(&self) -> (&(PolicyVersion, Policy), Option<&(PolicyVersion, Policy)>) {
+        self.member.policies()
     }
 
     /// Returns the trial of the change that waits for its confirmation.

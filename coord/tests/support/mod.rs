@@ -57,6 +57,7 @@ pub fn live(number: u128) -> LiveRecord {
         boot_id: "f3d9".to_owned(),
         reads: 0,
         zone: None,
+        limit_slots: None,
     }
 }
 

@@ -28,8 +28,10 @@ pub(super) fn of_fleet(
         of_gates,
         (!status.old_programs.is_empty()).then(|| status.old_programs.clone()),
     ];
-    let problems = problems.into_iter().flatten();
-    problems
+    // These explain a missing leader or a broken promise, and have the remedy.
+    let of_revisions = status.revision_problems.iter().cloned();
+    of_revisions
+        .chain(problems.into_iter().flatten())
         .chain(super::health::problems(status, now_s))
         .chain(open_interfaces(status))
         .chain(super::rejected::of_node(status))

@@ -206,6 +206,12 @@ impl Dataplane {
         self.maintenance.key_load()
     }
 
+    /// Returns the number of slots for limits. A policy may use half of them.
+    #[must_use]
+    pub fn limit_slots(&self) -> u32 {
+        self.maps.slots()
+    }
+
     /// Returns the number of slots in the key table.
     #[must_use]
     pub const fn key_slots(&self) -> u32 {

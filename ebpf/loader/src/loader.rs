@@ -120,18 +120,26 @@ pub fn preload(options: &LoadOptions) -> Result<Preload, LoadError> {
     Ok(Preload::Done)
 }
 
-/// Returns the options with the pinned sizes if other sizes were requested, but there is no saved policy,
+/// Returns the options with the pinned sizes if other sizes were requested, but the kernel's policy was not saved,
 /// which they would need. A wrong size is better than no start.
 fn with_pinned_sizes(options: &LoadOptions, group: &PinGroup) -> Result<LoadOptions, LoadError> {
     let mut fitted = options.clone();
     if options.policy.is_none()
         && !group.current_layout(options.sizes).exists()
-        && let Some(pinned) = group.layouts()?.pop().and_then(|layout| layout.sizes())
+        && let Some(layout) = group.layouts()?.pop()
+        && has_policy(&layout) != Some(false)
+        && let Some(pinned) = layout.sizes()
     {
         warn!(?pinned, asked = ?options.sizes, "sizes stay as they are: there is no saved policy");
         fitted.sizes = pinned;
     }
     Ok(fitted)
+}
+
+/// Returns true if a policy was ever activated in a layout; `None` if that cannot be read.
+fn has_policy(layout: &PinDirectory) -> Option<bool> {
+    let side = WordMap::open(&layout.pin(maps::SIDE)).and_then(|side| side.sum(0));
+    Some(side.ok()??.iter().any(|word| *word != 0))
 }
 
 /// A run of [`load`].
@@ -185,13 +193,10 @@ impl Loading<'_> {
     /// Replaces damaged maps. The links stay, because many network cards interrupt the link when an XDP program
     /// is attached or detached.
     fn renew(mut self, group: &PinGroup, damage: LoadError) -> Result<Loaded, LoadError> {
-        let side = WordMap::open(&self.own.pin(maps::SIDE)).and_then(|side| side.sum(0));
-        let is_used = |words: Vec<u64>| words.iter().any(|word| *word != 0);
-        let has_policy = side.is_ok_and(|side| side.is_some_and(is_used));
         let LoadError::OtherLayout { path, .. } = &damage else {
             return Err(damage);
         };
-        if has_policy && self.options.policy.is_none() {
+        if has_policy(self.own) == Some(true) && self.options.policy.is_none() {
             return Err(damage);
         }
         warn!(

@@ -22,6 +22,7 @@ use super::{
     Coordination, Daemon,
     experiments::{authored_policy, check_trial, with_running_arms},
     read_list,
+    room::check_slots,
 };
 use crate::{
     experiments::Follower,
@@ -76,15 +77,20 @@ impl Daemon {
         if let Err(reason) = check_readers(readers, need.as_ref()) {
             return drop(reply_to.send(Reply::Refused(Status::failed_precondition(reason))));
         }
-        if let Some(leader) = self.remote_leader() {
-            let _ = reply_to.send(Reply::NotLeader(leader));
-            return;
-        }
         let records = self
             .experiments
             .as_ref()
             .map(Follower::records)
             .unwrap_or_default();
+        let stored = with_running_arms(&document, &records);
+        // An older leader does not check this.
+        if let Err(status) = check_slots(&self.host_slots(), &policy, &stored) {
+            return drop(reply_to.send(Reply::Refused(status)));
+        }
+        if let Some(leader) = self.remote_leader() {
+            let _ = reply_to.send(Reply::NotLeader(leader));
+            return;
+        }
         if let Some(Err(status)) = trial.map(|_| check_trial(&records)) {
             return drop(reply_to.send(Reply::Refused(status)));
         }
@@ -124,7 +130,7 @@ impl Daemon {
             let publication = Publication {
                 trial,
                 origin: author::origin(request.author, None),
-                ..Publication::new(with_running_arms(&document, &records), expected)
+                ..Publication::new(stored, expected)
             };
             self.publish(publication, lists, reply, reply_to);
         }

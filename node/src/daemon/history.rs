@@ -14,10 +14,14 @@ use super::{
     Coordination, Daemon,
     apply::{change_list, check_readers, wait_until_active},
     experiments::{authored_policy, with_running_arms},
+    room::check_slots,
 };
-use crate::rpc::{
-    Reply, author,
-    versions::{check_rollback, entry_to_proto, failed_change, lines, policy_status},
+use crate::{
+    rpc::{
+        Reply, author,
+        versions::{check_rollback, entry_to_proto, failed_change, lines, policy_status},
+    },
+    slots::HostSlots,
 };
 
 type ReplySender<T> = oneshot::Sender<Reply<T>>;
@@ -75,10 +79,11 @@ impl Daemon {
         let in_force = authored_policy(self.policy_in_force()).into_owned();
         let readers = self.coordination.fleet().map_or(&[][..], Fleet::live);
         let readers = readers.to_vec();
+        let slots = self.host_slots();
         let is_on_trial = self.trial().is_some();
         self.packet_portion.spawn_change(async move {
             let rolled_back =
-                roll_back(&zookeeper, (&in_force, &readers), request, is_on_trial).await;
+                roll_back(&zookeeper, (&in_force, &readers, &slots), request, is_on_trial).await;
             let _ = reply_to.send(rolled_back.unwrap_or_else(Reply::Refused));
         });
     }
@@ -163,7 +168,7 @@ impl Daemon {
 
 async fn roll_back(
     zookeeper: &ZooKeeperHandle,
-    (before, readers): (&Policy, &[LiveNode]),
+    (before, readers, slots): (&Policy, &[LiveNode], &HostSlots),
     request: v1::RollbackRequest,
     is_on_trial: bool,
 ) -> Result<Reply<v1::ApplyReply>, Status> {
@@ -209,10 +214,15 @@ async fn roll_back(
         let message = format!("revision {target} is no longer a valid document:\n{problems}");
         Status::failed_precondition(message)
     })?;
+    let stored = with_running_arms(&document, &records);
+    // A host with too few slots must not keep a pending revision or a trial from ending.
+    if target != last || !(is_coming || is_on_trial) {
+        check_slots(slots, &policy, &stored)?;
+    }
     let publication = Publication {
         ends_trial: true,
         origin: author::origin(request.author, Some(target)),
-        ..Publication::new(with_running_arms(&document, &records), current.version)
+        ..Publication::new(stored, current.version)
     };
     let version = match zookeeper.publish(publication).await {
         Ok(version) => version,

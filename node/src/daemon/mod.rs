@@ -24,6 +24,7 @@ mod offenders;
 mod outages;
 mod overview;
 mod rates;
+mod room;
 mod state_file;
 mod sums;
 mod thread_time;
@@ -628,6 +629,7 @@ impl Daemon {
                     interface_problems: self.attachments.problems(),
                     rejected_files: health::rejected_files(),
                     old_programs: self.old_programs().unwrap_or_default(),
+                    revision_problems: self.slot_problems(),
                     ..self.view().status()
                 };
                 let _ = reply_to.send(self.with_leader(status));

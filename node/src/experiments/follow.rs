@@ -22,7 +22,10 @@ use weir_model::{
 };
 use weir_system::in_background;
 
-use crate::requests::{DocumentWatch, LocalCopy, RecordsWatch};
+use crate::{
+    requests::{DocumentWatch, LocalCopy, RecordsWatch},
+    slots::HostSlots,
+};
 
 /// Pause after a failed attempt. Attempts go on for as long as this node leads.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -113,7 +116,8 @@ async fn follow(zookeeper: &ZooKeeperHandle, enforced: PolicyVersion) -> Result<
     if version < enforced {
         return Err(PolicyError::Pending(enforced));
     }
-    let (ends, limits) = in_background(move || plan(records, &in_force)).await;
+    let slots = HostSlots::read(&store).await?;
+    let (ends, limits) = in_background(move || plan(records, &in_force, &slots)).await;
     for (record, phase) in ends {
         store
             .advance_experiment(record.id, record.phase, phase)
@@ -139,8 +143,10 @@ pub(super) async fn settled(store: &RequestsStore) -> Result<InForce, PolicyErro
     for _ in 0..MAX_PAUSES {
         let records = store.experiments().await?.records;
         let in_force = store.in_force().await?;
+        // Arms without room differ from the limits in force too, until the leader has ended their experiment.
+        let slots = HostSlots::default();
         let ((ends, limits), in_force) =
-            in_background(move || (plan(records, &in_force), in_force)).await;
+            in_background(move || (plan(records, &in_force, &slots), in_force)).await;
         if ends.is_empty() && limits.is_none() && !in_force.has_next_limits {
             return Ok(in_force);
         }
@@ -150,7 +156,7 @@ pub(super) async fn settled(store: &RequestsStore) -> Result<InForce, PolicyErro
 }
 
 /// Returns the experiments to end, and the limits document to publish unless it is in force.
-fn plan(records: Vec<Record>, in_force: &InForce) -> (Vec<(Record, Phase)>, Option<String>) {
+fn plan(records: Vec<Record>, in_force: &InForce, slots: &HostSlots) -> (Vec<(Record, Phase)>, Option<String>) {
     let documents = Documents::new(&in_force.limits, &in_force.requests.text);
     let superseded = Phase::Ended(End::Policy);
     let (mut ends, mut kept) = (Vec::new(), Vec::new());
@@ -162,7 +168,9 @@ fn plan(records: Vec<Record>, in_force: &InForce) -> (Vec<(Record, Phase)>, Opti
             Standing::Comparable if !record.experiment.changes_packets() => {}
             Standing::Comparable => {
                 kept.push(record);
-                match with_arms(&limits, &kept) {
+                let fitted = with_arms(&limits, &kept)
+                    .and_then(|text| check_growth(&in_force.limits, &text, slots).map(|()| text));
+                match fitted {
                     Ok(text) if text.len() <= RECORD_BYTES_MAX => limits = text,
                     refused => {
                         let reason = refused.err();
@@ -180,4 +188,15 @@ fn plan(records: Vec<Record>, in_force: &InForce) -> (Vec<(Record, Phase)>, Opti
         ends,
         (limits != unstamped(&in_force.limits)).then_some(limits),
     )
+}
+
+/// Refuses a document with more limits than the one in force, unless all members have room for it. So a host that
+/// joins with too few slots ends no experiment whose arms are in force.
+fn check_growth(in_force: &str, text: &str, slots: &HostSlots) -> Result<(), String> {
+    let count = |text| weir_language::parse(text).map_or(0, |policy| policy.limits.len());
+    let limits = count(text);
+    match slots.check("the file and all arms", limits) {
+        Err(refusal) if limits > count(in_force) => Err(refusal),
+        _ => Ok(()),
+    }
 }

@@ -16,6 +16,7 @@ use super::{follow::settled, records::status};
 use crate::{
     requests::LocalCopy,
     serve::{admin::AdminService, figures},
+    slots::HostSlots,
 };
 
 /// Number of attempts while other nodes change the records.
@@ -47,12 +48,14 @@ pub(super) async fn start(
     );
     check_descriptors(&experiment, admin).await?;
     let start = commands::prepare(experiment, &request)?;
+    let slots = HostSlots::read(store).await.map_err(status)?;
     for _ in 0..MAX_ATTEMPTS {
         let mut all = store.experiments().await.map_err(status)?;
         let warnings = [warnings.clone(), start.warnings(&all.records)].concat();
         let (start, documents) = (start.clone(), in_force.clone());
+        let slots = slots.clone();
         let admitted =
-            in_background(move || Ok((admit(start, &mut all.records, &documents)?, all)));
+            in_background(move || Ok((admit(start, &mut all.records, &documents, &slots)?, all)));
         let admitted: Result<_, String> = admitted.await;
         let ((record, need), all) = admitted.map_err(Status::failed_precondition)?;
         // Its layer may decode the cookie.
@@ -129,6 +132,7 @@ fn admit(
     start: Start,
     records: &mut Vec<Record>,
     in_force: &InForce,
+    slots: &HostSlots,
 ) -> Result<(Record, Option<weir_language::Need>), String> {
     let position = start.admit(records)?;
     let documents = Documents::new(&in_force.limits, &in_force.requests.text);
@@ -148,6 +152,7 @@ fn admit(
             .chain(outcome.need)
             .max_by_key(|need| need.level);
         let policy = outcome.value.unwrap_or_default();
+        slots.check("the file and all arms", policy.limits.len())?;
         let record = &mut records[position];
         if let Some(split) = policy.splits().iter().find(|split| split.id == record.id.0) {
             record.assignment.source = split.assignment.source;

@@ -43,6 +43,7 @@ impl MergeLocal for v1::StatusReply {
             is_cut_off: own.is_cut_off,
             rejected_files: own.rejected_files,
             old_programs: own.old_programs,
+            revision_problems: own.revision_problems,
             ..self
         }
     }

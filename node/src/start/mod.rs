@@ -284,7 +284,7 @@ async fn run(
         (Coordinator::ZooKeeper(settings), Some(ensemble), Some(home)) => {
             Some(zookeeper::spawn_at_home(
                 ensemble.clone(),
-                live(config, &settings.grpc, commit),
+                live(config, &settings.grpc, commit, enforcement.dataplane()),
                 home.subscribe(),
             ))
         }
@@ -532,7 +532,7 @@ fn embedded_coordination(config: &NodeConfig) -> Coordination {
     }
 }
 
-fn live(config: &NodeConfig, grpc: &GrpcSettings, commit: Commit) -> LiveRecord {
+fn live(config: &NodeConfig, grpc: &GrpcSettings, commit: Commit, dataplane: Option<&Dataplane>) -> LiveRecord {
     LiveRecord {
         node: config.node.id,
         name: config.node.name.clone(),
@@ -549,5 +549,6 @@ fn live(config: &NodeConfig, grpc: &GrpcSettings, commit: Commit) -> LiveRecord 
             .to_owned(),
         reads: weir_language::LANGUAGE_LEVEL,
         zone: config.node.zone.clone(),
+        limit_slots: dataplane.map(Dataplane::limit_slots),
     }
 }

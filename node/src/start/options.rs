@@ -5,7 +5,10 @@ use weir_language::Scope;
 use weir_loader::{AttachMode, LoadOptions, Sizes};
 use weir_model::{Nanos, Policy, PolicyVersion};
 
-use crate::config::{self, Coordinator, NodeConfig, XdpMode};
+use crate::{
+    config::{self, Coordinator, NodeConfig, XdpMode},
+    slots::SLOTS_PER_LIMIT,
+};
 
 /// Returns the kind of fleet that this node's limits are for.
 pub(super) const fn scope(config: &NodeConfig) -> Scope {
@@ -48,7 +51,7 @@ pub(super) fn owner(config: &NodeConfig) -> String {
 /// Returns the configured sizes, increased if necessary so that this policy and another of the same size fit.
 pub(super) fn sizes(configured: Sizes, policy: Option<&Policy>) -> Sizes {
     let limits = policy.map_or(0, |policy| policy.limits.len());
-    let needed = u32::try_from(2 * limits).unwrap_or(u32::MAX);
+    let needed = u32::try_from(SLOTS_PER_LIMIT * limits).unwrap_or(u32::MAX);
     Sizes {
         limit_slots: configured
             .limit_slots

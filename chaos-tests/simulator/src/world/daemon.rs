@@ -302,6 +302,7 @@ impl World {
                     boot_id: String::new(),
                     reads: weir_model::world::LOANS_LEVEL - u32::from(self.is_too_old_to_lend()),
                     zone: self.zones.get(host).cloned(),
+                    limit_slots: None,
                 },
                 incarnation: *incarnation,
             },

@@ -504,6 +504,12 @@ impl Member {
         self.policies.active().0
     }
 
+    /// Returns the active policy according to ZooKeeper, and the next one if there is one.
+    #[must_use]
+    pub fn policies(&self) -> (&(PolicyVersion, Policy), Option<&(PolicyVersion, Policy)>) {
+        (self.policies.active(), self.policies.next())
+    }
+
     /// Handles the record of the active policy.
     pub fn set_policy_record(&mut self, record: PolicyRecord, now: Nanos) {
         self.policies.set_recorded(record.version);

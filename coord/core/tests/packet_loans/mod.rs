@@ -655,6 +655,7 @@ fn a_node_of_an_older_release_ends_the_loans_of_its_region() {
         boot_id: String::new(),
         reads: LOANS_LEVEL - 1,
         zone: None,
+        limit_slots: None,
     };
     region.world.leader.set_live(&[LiveNode {
         record,
