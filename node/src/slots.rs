@@ -42,7 +42,10 @@ impl HostSlots {
     /// Returns an error that names the hosts without room for this number of limits, which `subject` has.
     pub(crate) fn check(&self, subject: &str, limits: usize) -> Result<(), String> {
         let needed = limits * SLOTS_PER_LIMIT;
-        let small = self.0.iter().filter(|(_, slots)| (*slots as usize) < needed);
+        let small = self
+            .0
+            .iter()
+            .filter(|(_, slots)| (*slots as usize) < needed);
         let small = small.map(|(name, slots)| format!("{name} (`limit_slots = {slots}`)"));
         match join_names(small) {
             None => Ok(()),

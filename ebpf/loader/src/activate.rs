@@ -2,7 +2,8 @@
 //!
 //! The kernel has two sides, each with room for a policy. The new policy is written to the unused side. Then
 //! one word changes, which every packet reads once. When no packet can be using the old side any more, its
-//! entries are removed. If a step fails before the switch, the old policy stays active.
+//! entries are removed, except for [those of lists](crate::prefix_sides). If a step fails before the switch, the old
+//! policy stays active.
 
 use std::{
     collections::BTreeSet,
@@ -14,16 +15,17 @@ use weir_abi::{
     InstallRequest, InstallStatus, Marks, Operation, PolicyRecord, Rule, Service, Switches, maps,
 };
 use weir_model::{
-    Amount, LimitId, Nanos, Policy, PolicyVersion, Revision,
+    Amount, Limit, LimitId, Nanos, Policy, PolicyVersion, Revision,
     policy::{Promise, Replies, Unparsed},
 };
 
 use crate::{
-    compile::{Capacity, Tables, all_addresses, compile, known_services},
+    compile::{Capacity, Tables, all_addresses, check_slots, compile},
     dataplane::Dataplane,
     error::{DataplaneError, map_error},
     membership::with_membership_end,
     ports::PortRanges,
+    prefixes::{Destinations, Listed, Recipe},
     requests::{Target, expect},
     slots::Bucket,
     sys,
@@ -32,7 +34,6 @@ use crate::{
 
 /// A policy that was written, but is not active yet.
 pub struct PreparedTables {
-    generation: u64,
     version: PolicyVersion,
     limits: Vec<LimitId>,
     bans_pass_replies: bool,
@@ -81,24 +82,64 @@ impl Dataplane {
         policy: &Policy,
         version: PolicyVersion,
     ) -> Result<PreparedTables, DataplaneError> {
-        let capacity = Capacity {
-            slots: self.maps.slots(),
-            key_seed: self.key_seed,
-            has_unleased_share: self.has_unleased_share,
-            keeps_key_shares: self.keeps_key_shares,
-            cpus: self.possible_cpus,
-        };
-        let tables = compile(policy, capacity)?;
+        self.prepare_with_lists(policy, |_| Listed::default(), version)
+    }
+
+    /// Writes the addresses of a policy to the unused side, which ends the use of any [`PreparedTables`]. If lists are
+    /// involved and the side has other addresses, a thread does that. Returns false until it has ended: then call it
+    /// again.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Self::prepare`].
+    pub fn stage_prefixes(
+        &mut self,
+        policy: &Policy,
+        lists: impl Fn(&Limit) -> Listed,
+    ) -> Result<bool, DataplaneError> {
+        check_slots(policy, self.maps.slots())?;
+        let (recipe, _) = Recipe::of(policy, lists)?;
+        let side = self.unused_side();
+        self.maps.prefixes.stage(side, recipe.into())
+    }
+
+    /// Like [`Self::stage_prefixes`], with the lists of the active policy. Call it after an activation, so that the next
+    /// policy finds them there, and other lists free their memory.
+    ///
+    /// # Errors
+    ///
+    /// If a map cannot be written; the active policy is not affected.
+    pub fn mirror_prefixes(&mut self) -> Result<bool, DataplaneError> {
+        let side = self.unused_side();
+        self.maps.prefixes.mirror(side)
+    }
+
+    /// Like [`Self::prepare`], with the prefixes of lists. It may take seconds unless [`Self::stage_prefixes`] has just
+    /// returned true for them.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Self::prepare`].
+    pub fn prepare_with_lists(
+        &mut self,
+        policy: &Policy,
+        lists: impl Fn(&Limit) -> Listed,
+        version: PolicyVersion,
+    ) -> Result<PreparedTables, DataplaneError> {
+        let mut tables = compile(policy, self.capacity())?;
+        let (recipe, source_sets) = Recipe::of(policy, lists)?;
+        for ((.., rule), source_set) in tables.rules.iter_mut().zip(source_sets) {
+            rule.source_set = source_set;
+        }
+        let side = self.unused_side();
+        let prefixes = self.maps.prefixes.write(side, recipe.into())?;
         let buckets = self.create_buckets(&tables)?;
-        let generation = self.generation.wrapping_add(1);
-        let side = maps::side(generation);
         self.clear(side)?;
-        self.write(side, &tables, &buckets)?;
+        self.write(side, &tables, &prefixes.destinations, &buckets)?;
         self.splits.write(&mut self.maps, side, policy.splits())?;
-        self.write_record(side, policy, &tables, version)?;
+        self.write_record(side, policy, &prefixes.destinations, version)?;
         let limits = tables.rules.iter().map(|(limit, _, _)| *limit);
         Ok(PreparedTables {
-            generation,
             version,
             limits: limits.collect(),
             bans_pass_replies: policy.fleet.ban_replies == Replies::Pass,
@@ -106,10 +147,51 @@ impl Dataplane {
         })
     }
 
+    /// Gives the keyed limits of the active policy, which is `policy`, the shares that this host has now. It needs no
+    /// second side, so it never waits for lists.
+    ///
+    /// # Errors
+    ///
+    /// If a map cannot be written. Some limits may have changed then.
+    pub fn update_key_shares(&mut self, policy: &Policy) -> Result<(), DataplaneError> {
+        let side = maps::side(self.generation);
+        for (limit, _, compiled) in compile(policy, self.capacity())?.rules {
+            let Some(bucket) = self.slots.find(limit).filter(|_| compiled.keyed != 0) else {
+                continue;
+            };
+            // All other bytes stay the same, so concurrent readers are not affected.
+            let rule = Rule {
+                key_burst_ns: compiled.key_burst_ns,
+                ..self.active_rule(bucket)?
+            };
+            self.maps
+                .rules
+                .set(maps::sided(bucket.slot, side), Raw(rule), 0)
+                .map_err(map_error(maps::RULES))?;
+        }
+        // A new generation on the same side ends the plans that CPUs have made with the former shares.
+        self.set_generation(self.generation + 2)?;
+        sys::wait_for_packets();
+        Ok(())
+    }
+
+    fn capacity(&self) -> Capacity {
+        Capacity {
+            slots: self.maps.slots(),
+            key_seed: self.key_seed,
+            has_unleased_share: self.has_unleased_share,
+            keeps_key_shares: self.keeps_key_shares,
+            cpus: self.possible_cpus,
+        }
+    }
+
+    const fn unused_side(&self) -> u32 {
+        1 - maps::side(self.generation)
+    }
+
     /// Switches all packets to the other side.
     pub(crate) fn switch_sides(&mut self, prepared: PreparedTables) -> Result<(), DataplaneError> {
         let PreparedTables {
-            generation,
             version,
             limits,
             bans_pass_replies,
@@ -123,14 +205,15 @@ impl Dataplane {
                 0
             };
         });
-        self.set_generation(generation)?;
+        self.set_generation(self.generation.wrapping_add(1))?;
         self.version = version;
         self.slots
             .activate(limits.into_iter().zip(buckets).collect());
 
         sys::wait_for_packets();
         // The policy is active. If the previous one cannot be cleared now, the next preparation does it.
-        if let Err(error) = self.clear(1 - maps::side(generation)) {
+        let side = self.unused_side();
+        if let Err(error) = self.maps.prefixes.release(side).and(self.clear(side)) {
             warn!(%error, "could not clear the previous policy's entries");
         }
         if let Err(error) = self.drop_inactive_hot_keys() {
@@ -292,6 +375,7 @@ impl Dataplane {
         &mut self,
         side: u32,
         tables: &Tables,
+        destinations: &Destinations,
         buckets: &[Bucket],
     ) -> Result<(), DataplaneError> {
         for (limit, ((_, _, rule), bucket)) in tables.rules.iter().zip(buckets).enumerate() {
@@ -311,21 +395,13 @@ impl Dataplane {
                 .set(index, Raw(rule), 0)
                 .map_err(map_error(maps::RULES))?;
         }
-        for (number, limits) in (0_u32..).zip(&tables.services) {
+        for (number, limits) in (0_u32..).zip(&destinations.services) {
             let index = maps::sided(number, side);
             self.maps
                 .services
                 .set(index, Raw(service(limits, tables, buckets)), 0)
                 .map_err(map_error(maps::SERVICES))?;
         }
-        let destinations = tables.destinations.iter();
-        let destinations = destinations.map(|(prefix, number)| (*prefix, *number as u32));
-        self.maps.destinations.insert_all(side, destinations)?;
-        let words = |bits: u64| [bits as u32, (bits >> 32) as u32];
-        let sources = tables.sources.iter();
-        let sources = sources.map(|(prefix, bits)| (*prefix, words(*bits)));
-        self.maps.sources.insert_all(side, sources)?;
-        self.maps.index.write_sources(side, &tables.sources);
         let rules = tables.rules.iter().map(|(.., rule)| *rule);
         self.write_ports(rules, &self.management_ports)?;
         self.used[side as usize] = Some(buckets.iter().map(|bucket| bucket.slot).collect());
@@ -336,12 +412,12 @@ impl Dataplane {
         &mut self,
         side: u32,
         policy: &Policy,
-        tables: &Tables,
+        destinations: &Destinations,
         version: PolicyVersion,
     ) -> Result<(), DataplaneError> {
         let record = PolicyRecord {
             version: version.0,
-            services: known_services(&tables.destinations),
+            services: destinations.lookups,
             unparsed_passes: u32::from(policy.fleet.unparsed == Unparsed::Pass),
             limits_management: match policy.fleet.limits_default_management {
                 true => self.allow_list.yielding_entries(),
@@ -354,11 +430,8 @@ impl Dataplane {
             .map_err(map_error(maps::POLICIES))
     }
 
-    /// Removes the entries of an unused side. Services can stay: they are only found through prefixes.
+    /// Removes the rules and splits of an unused side. Services can stay: they are only found through prefixes.
     fn clear(&mut self, side: u32) -> Result<(), DataplaneError> {
-        self.maps.destinations.clear(side)?;
-        self.maps.sources.clear(side)?;
-        self.maps.index.replace(Marks::listed(side), [].into_iter());
         self.splits.clear(&mut self.maps, side)?;
         let error = map_error(maps::RULES);
         // The entries of a former daemon are unknown.

@@ -1,13 +1,8 @@
-//! Compiles a policy into tables with the limits for each destination prefix.
-//!
-//! The kernel only looks up the longest matching prefix. So the entry of each prefix also lists the limits of
-//! all prefixes that contain it. Sources work the same way.
+//! Compiles the limits of a policy into rules. Their addresses are in [`crate::prefixes`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use weir_abi::{
-    Cost, KeyLine, OnExpiry, PolicyRecord, PortRange, Prepayment, Protocol, Rule, maps,
-};
+use weir_abi::{Cost, KeyLine, OnExpiry, PortRange, Prepayment, Protocol, Rule, maps};
 use weir_bucket::key_seed;
 use weir_model::{
     LimitId, Policy, Revision,
@@ -38,17 +33,10 @@ pub(crate) struct Capacity {
 /// A compiled policy. Limits are referred to by their index in `rules`.
 #[derive(Debug, Default)]
 pub(crate) struct Tables {
-    /// Identity, revision and rule of each limit.
+    /// Identity, revision and rule of each limit. The rules have no source set yet.
     pub(crate) rules: Vec<(LimitId, Revision, Rule)>,
     /// The [alternative](Rule::alternative) of each limit that has one.
     pub(crate) alternatives: BTreeMap<usize, usize>,
-    /// The different lists of limits. A list with more than [`maps::SLOTS_PER_SERVICE`] limits continues in
-    /// further entries behind all first parts.
-    pub(crate) services: Vec<Vec<usize>>,
-    /// The service of each destination prefix.
-    pub(crate) destinations: Vec<(Prefix, usize)>,
-    /// The source sets of each source prefix, as bits.
-    pub(crate) sources: Vec<(Prefix, u64)>,
 }
 
 /// Compiles a policy.
@@ -57,77 +45,31 @@ pub(crate) struct Tables {
 ///
 /// If it does not fit into the maps; the error contains the limits' names.
 pub(crate) fn compile(policy: &Policy, capacity: Capacity) -> Result<Tables, DataplaneError> {
-    bounded("limits", policy.limits.len(), capacity.slots as usize / 2)?;
-    let (sets, set_of) = source_sets(policy);
-    bounded("different source lists", sets.len(), maps::SOURCE_SETS)?;
+    check_slots(policy, capacity.slots)?;
     let rules = policy
         .limits
         .iter()
-        .zip(set_of)
-        .map(|(limit, source_set)| {
-            let rule = Rule {
-                source_set,
-                ..with_arms(rule(limit, capacity)?, limit.matches.arms.as_ref())
-            };
+        .map(|limit| {
+            let rule = with_arms(rule(limit, capacity)?, limit.matches.arms.as_ref());
             Ok((limit.id, limit.revision, rule))
         })
         .collect::<Result<_, DataplaneError>>()?;
-    let alternatives = alternatives(policy);
-    let (services, destinations) = services(policy, &alternatives.values().copied().collect())?;
-    let sources = sources(&sets);
-    // The tries hold two policies during a switch.
-    bounded(
-        "destination prefixes",
-        destinations.len(),
-        maps::PREFIXES / 2,
-    )?;
-    bounded("source prefixes", sources.len(), maps::PREFIXES / 2)?;
-    bounded("services", services.len(), maps::SERVICES_PER_SIDE)?;
     Ok(Tables {
         rules,
-        alternatives,
-        services,
-        destinations,
-        sources,
+        alternatives: alternatives(policy),
     })
 }
 
-fn bounded(what: &'static str, found: usize, most: usize) -> Result<(), DataplaneError> {
+/// Returns an error unless this number of slots has room for two policies of this size.
+pub(crate) fn check_slots(policy: &Policy, slots: u32) -> Result<(), DataplaneError> {
+    bounded("limits", policy.limits.len(), slots as usize / 2)
+}
+
+pub(crate) fn bounded(what: &'static str, found: usize, most: usize) -> Result<(), DataplaneError> {
     if found <= most {
         return Ok(());
     }
     Err(DataplaneError::TooLarge { what, found, most })
-}
-
-/// The sources of a limit: those in `from`, or all addresses, without those in `except`.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct SourceSet<'p> {
-    is_any: bool,
-    from: &'p [Prefix],
-    except: &'p [Prefix],
-}
-
-/// Returns the different source sets, and the set of each limit: 1 + its index, or 0 for any source.
-fn source_sets(policy: &Policy) -> (Vec<SourceSet<'_>>, Vec<u8>) {
-    let mut numbers = BTreeMap::new();
-    let mut sets = Vec::new();
-    let set_of = policy.limits.iter().map(|limit| {
-        let set = SourceSet {
-            is_any: limit.matches.is_from_any(),
-            from: &limit.matches.from,
-            except: &limit.matches.except,
-        };
-        if set.is_any && set.except.is_empty() {
-            return 0;
-        }
-        *numbers.entry(set).or_insert_with(|| {
-            sets.push(set);
-            // If there are too many sets, the number is never used.
-            sets.len() as u8
-        })
-    });
-    let set_of = set_of.collect();
-    (sets, set_of)
 }
 
 fn rule(limit: &Limit, capacity: Capacity) -> Result<Rule, DataplaneError> {
@@ -315,20 +257,6 @@ impl TokenInterval {
     }
 }
 
-/// Returns the service that all destinations of an address family have, if there is one, so that packets need
-/// no search.
-pub(crate) fn known_services(destinations: &[(Prefix, usize)]) -> [u32; 2] {
-    [true, false].map(|is_v4| {
-        let of_family = |(prefix, _): &&(Prefix, usize)| prefix.address().is_ipv4() == is_v4;
-        let mut own = destinations.iter().filter(of_family);
-        match (own.next(), own.next()) {
-            (None, _) => 0,
-            (Some((prefix, number)), None) if prefix.length() == 0 => *number as u32 + 1,
-            _ => PolicyRecord::SEARCH,
-        }
-    })
-}
-
 /// Returns the prefixes that contain all IPv4 and all IPv6 addresses.
 pub(crate) fn all_addresses() -> [Prefix; 2] {
     use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -337,80 +265,6 @@ pub(crate) fn all_addresses() -> [Prefix; 2] {
         IpAddr::V6(Ipv6Addr::UNSPECIFIED),
     ]
     .map(|address| Prefix::containing(address, 0).expect("0 bits fit any address"))
-}
-
-type Services = (Vec<Vec<usize>>, Vec<(Prefix, usize)>);
-
-fn services(policy: &Policy, unlisted: &BTreeSet<usize>) -> Result<Services, DataplaneError> {
-    let mut of_prefix: BTreeMap<Prefix, Vec<usize>> = BTreeMap::new();
-    for (index, limit) in policy.limits.iter().enumerate() {
-        if unlisted.contains(&index) {
-            continue;
-        }
-        let to = if limit.matches.is_to_any() {
-            all_addresses().to_vec()
-        } else {
-            limit.matches.to.clone()
-        };
-        for prefix in to {
-            of_prefix.entry(prefix).or_default().push(index);
-        }
-    }
-    let mut numbers: BTreeMap<Vec<usize>, usize> = BTreeMap::new();
-    let mut services = Vec::new();
-    let mut destinations = Vec::new();
-    for (prefix, mut limits) in flatten(of_prefix) {
-        limits.sort_unstable();
-        limits.dedup();
-        // Keyed limits are checked first: the last limit is charged at once, and all CPUs compete for the
-        // buckets of aggregate limits.
-        limits.sort_by_key(|limit| policy.limits[*limit].per.is_none());
-        if limits.len() > maps::RULES_PER_SERVICE {
-            return Err(DataplaneError::TooManyRules {
-                prefix: prefix.to_string(),
-                limits: limits
-                    .iter()
-                    .map(|limit| policy.limits[*limit].name.clone())
-                    .collect(),
-                most: maps::RULES_PER_SERVICE,
-            });
-        }
-        let number = *numbers.entry(limits.clone()).or_insert_with(|| {
-            let number = services.len();
-            let rests = (0..limits.len()).step_by(maps::SLOTS_PER_SERVICE);
-            services.extend(rests.map(|first| limits[first..].to_vec()));
-            number
-        });
-        destinations.push((prefix, number));
-    }
-    Ok((services, destinations))
-}
-
-/// Returns the source sets of each source prefix, as bits.
-fn sources(sets: &[SourceSet<'_>]) -> Vec<(Prefix, u64)> {
-    let all_addresses = all_addresses();
-    // Each prefix with the sets that contain it in `from`, and in `except`.
-    let mut named: Vec<(Prefix, [u64; 2])> = Vec::new();
-    for (number, set) in sets.iter().enumerate() {
-        let from = if set.is_any { &all_addresses } else { set.from };
-        named.extend(from.iter().map(|prefix| (*prefix, [1 << number, 0])));
-        named.extend(set.except.iter().map(|prefix| (*prefix, [0, 1 << number])));
-    }
-    named.sort_unstable();
-    // In sorted order, prefixes nest like brackets: `open` has those that contain the current one.
-    let mut open: Vec<(Prefix, [u64; 2])> = Vec::new();
-    let mut sources = Vec::with_capacity(named.len());
-    for same in named.chunk_by(|(one, _), (other, _)| one == other) {
-        let prefix = same[0].0;
-        while open.pop_if(|(outer, _)| !outer.contains(prefix)).is_some() {}
-        let around = open.last().map_or([0, 0], |(_, bits)| *bits);
-        let bits = same.iter().fold(around, |[from, except], (_, own)| {
-            [from | own[0], except | own[1]]
-        });
-        open.push((prefix, bits));
-        sources.push((prefix, bits[0] & !bits[1]));
-    }
-    sources
 }
 
 /// Adds to each prefix the values of all prefixes that contain it.

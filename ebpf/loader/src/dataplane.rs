@@ -362,8 +362,8 @@ impl Dataplane {
     /// Makes every change of source prefixes fail from now on, for tests.
     #[doc(hidden)]
     pub fn refuse_sources(&mut self, pins: &std::path::Path) {
-        self.maps.sources = Maps::open_sources(|name| maps::open(&pins.join(name), true))
-            .expect("maps that are pinned");
+        let sources = Maps::open_sources(|name| maps::open(&pins.join(name), true));
+        (self.maps.prefixes).set_sources(sources.expect("maps that are pinned"));
     }
 
     pub(crate) fn clock(&self) -> Result<Nanos, DataplaneError> {

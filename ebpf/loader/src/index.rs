@@ -63,10 +63,11 @@ impl IndexMap {
     }
 
     /// Writes the source prefixes of a policy on its side, which no packet uses yet.
-    pub(crate) fn write_sources(&self, side: u32, sources: &[(Prefix, u64)]) {
+    pub(crate) fn write_sources(&self, side: u32, sources: &[(Prefix, [u32; 2])]) {
         let mut unlisted_sets = [0; 2];
-        for (prefix, sets) in sources.iter().filter(|(prefix, _)| prefix.length() == 0) {
-            unlisted_sets[usize::from(prefix.address().is_ipv6())] = *sets;
+        for (prefix, [low, high]) in sources.iter().filter(|(prefix, _)| prefix.length() == 0) {
+            unlisted_sets[usize::from(prefix.address().is_ipv6())] =
+                u64::from(*low) | u64::from(*high) << u32::BITS;
         }
         let words = self.words_from(
             offset_of!(Index, unlisted_sets) + side as usize * size_of_val(&unlisted_sets),
@@ -88,7 +89,7 @@ impl IndexMap {
         self.words_from(last)[0].load(Relaxed) == 0
     }
 
-    /// Gives a mark to exactly the cells of these prefixes.
+    /// Gives a mark to exactly the cells of these prefixes. Another thread may change other marks meanwhile.
     pub(crate) fn replace(&self, mark: Marks, prefixes: impl Iterator<Item = Prefix>) {
         let mut marks = vec![0; Index::CELLS];
         for prefix in prefixes {
@@ -97,11 +98,10 @@ impl IndexMap {
         let mask = u64::from_ne_bytes([mark.0; WORD_BYTES]);
         let words = self.words_from(offset_of!(Index, marks));
         for (word, marks) in words.iter().zip(marks.as_chunks().0) {
-            let before = word.load(Relaxed);
-            let after = before & !mask | u64::from_ne_bytes(*marks);
-            // A store would take the line from the caches of other CPUs.
-            if after != before {
-                word.store(after, Relaxed);
+            let changed = (word.load(Relaxed) ^ u64::from_ne_bytes(*marks)) & mask;
+            // A write would take the line from the caches of other CPUs.
+            if changed != 0 {
+                word.fetch_xor(changed, Relaxed);
             }
         }
     }

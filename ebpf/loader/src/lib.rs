@@ -39,6 +39,8 @@ mod object;
 mod options;
 mod pins;
 mod ports;
+mod prefix_sides;
+mod prefixes;
 mod preflight;
 mod programs;
 mod raw;
@@ -68,6 +70,7 @@ pub use crate::{
     loader::{Preload, detach, detach_all, load, preload},
     management::{ManagementEntry, PeerEntry},
     options::{AttachMode, Chain, Clock, Cpus, Hook, Interfaces, LoadOptions, Sizes},
+    prefixes::{Edition, Listed, check_prefixes},
     preflight::preflight,
     splits::SplitCounts,
     sys::now,

@@ -13,6 +13,7 @@ use crate::{
     batch::Batch,
     error::{LoadError, file_error, refused},
     index::IndexMap,
+    prefix_sides::{PrefixMaps, PrefixSides},
     raw::{MappedWords, WordMap},
     sys,
     tries::Tries,
@@ -43,8 +44,7 @@ pub(crate) struct Maps {
     pub(crate) splits: Array<MapData, Raw<Split>>,
     pub(crate) group_counters: Batch<GroupCounters>,
     pub(crate) units: MappedWords,
-    pub(crate) destinations: Tries<u32>,
-    pub(crate) sources: Tries<[u32; 2]>,
+    pub(crate) prefixes: PrefixSides,
     pub(crate) bans: BanMaps,
 }
 
@@ -67,6 +67,11 @@ impl Maps {
             words.map_err(|source| refused(name, source))
         };
         let index = IndexMap::new(mapped(maps::INDEX)?);
+        let prefixes = PrefixSides::new(PrefixMaps {
+            destinations: Tries::new([maps::DESTINATIONS4, maps::DESTINATIONS6], open)?,
+            sources: Self::open_sources(open)?,
+            index: index.clone(),
+        });
         Ok(Self {
             limits: typed(maps::LIMITS, self::open(&path(maps::LIMITS), true)?)?,
             counts: Batch::open(&path(maps::COUNTERS), &path(maps::MORE_COUNTERS))?,
@@ -91,8 +96,7 @@ impl Maps {
                 &path(maps::MORE_GROUP_COUNTERS),
             )?,
             units: mapped(maps::UNITS)?,
-            destinations: Tries::new([maps::DESTINATIONS4, maps::DESTINATIONS6], open)?,
-            sources: Self::open_sources(open)?,
+            prefixes,
         })
     }
 

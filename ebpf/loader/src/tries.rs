@@ -1,6 +1,7 @@
 //! Tries of prefixes, read and written in batches.
 
 use std::{
+    borrow::Cow,
     collections::BTreeMap,
     io,
     marker::PhantomData,
@@ -36,8 +37,6 @@ struct Trie {
     map: OwnedFd,
     key_bytes: usize,
     value_bytes: usize,
-    /// The keys on each side; `None` if an earlier daemon may have written some.
-    keys: [Option<Vec<u8>>; 2],
 }
 
 impl<V: Plain> Tries<V> {
@@ -64,24 +63,29 @@ impl<V: Plain> Tries<V> {
         let mut waiting = [(Vec::new(), Vec::new()), (Vec::new(), Vec::new())];
         for (prefix, value) in entries {
             let is_v6 = prefix.address().is_ipv6();
-            let trie = if is_v6 { &mut self.v6 } else { &mut self.v4 };
+            let trie = if is_v6 { &self.v6 } else { &self.v4 };
             let (keys, values) = &mut waiting[usize::from(is_v6)];
             push_key(keys, side, prefix);
             values.extend_from_slice(bytes_of(&value));
             if keys.len() >= MAX_BATCH_ENTRIES * trie.key_bytes {
-                trie.update(side, keys, values)?;
+                trie.update(keys, values)?;
                 keys.clear();
                 values.clear();
             }
         }
         let [v4, v6] = &waiting;
-        self.v4.update(side, &v4.0, &v4.1)?;
-        self.v6.update(side, &v6.0, &v6.1)
+        self.v4.update(&v4.0, &v4.1)?;
+        self.v6.update(&v6.0, &v6.1)
     }
 
     /// Returns the prefixes of one side, with their values.
     pub(crate) fn entries(&self, side: u32) -> Result<BTreeMap<Prefix, V>, DataplaneError> {
-        let mut entries = BTreeMap::new();
+        self.read(side).map(BTreeMap::from_iter)
+    }
+
+    /// Like [`Self::entries`], as a sorted list.
+    fn read(&self, side: u32) -> Result<Vec<(Prefix, V)>, DataplaneError> {
+        let mut entries = Vec::new();
         for trie in [&self.v4, &self.v6] {
             let (keys, values) = trie.find(side)?;
             let prefixes = keys.chunks_exact(trie.key_bytes).map(prefix_of);
@@ -92,6 +96,7 @@ impl<V: Plain> Tries<V> {
                     .filter_map(|(prefix, value)| prefix.zip(value)),
             );
         }
+        entries.sort_unstable_by_key(|(prefix, _)| *prefix);
         Ok(entries)
     }
 
@@ -110,11 +115,39 @@ impl<V: Plain> Tries<V> {
         self.v6.delete(&keys[1])
     }
 
-    /// Removes all prefixes of one side.
-    pub(crate) fn clear(&mut self, side: u32) -> Result<(), DataplaneError> {
-        self.v4.clear(side)?;
-        self.v6.clear(side)
+    /// Gives an unused side exactly the entries `after`. It has `before`, which is read if it is `None`. Both are sorted.
+    pub(crate) fn replace(
+        &mut self,
+        side: u32,
+        before: Option<&[(Prefix, V)]>,
+        after: &[(Prefix, V)],
+    ) -> Result<(), DataplaneError>
+    where
+        V: PartialEq,
+    {
+        let before = match before {
+            Some(before) => Cow::Borrowed(before),
+            None => Cow::Owned(self.read(side)?),
+        };
+        // Removals come first, since the trie has room for only two policies.
+        let removed = paired(&before, after).filter(|(_, kept)| kept.is_none());
+        self.remove_all(side, removed.map(|((prefix, _), _)| prefix))?;
+        let changed = paired(after, &before).filter(|((_, value), old)| *old != Some(*value));
+        self.insert_all(side, changed.map(|(entry, _)| entry))
     }
+}
+
+/// Returns each of the sorted `entries` with the value that its prefix has in the sorted `others`.
+fn paired<V: Copy>(
+    entries: &[(Prefix, V)],
+    others: &[(Prefix, V)],
+) -> impl Iterator<Item = ((Prefix, V), Option<V>)> {
+    let mut others = others.iter().peekable();
+    entries.iter().map(move |entry| {
+        while others.next_if(|other| other.0 < entry.0).is_some() {}
+        let same = others.next_if(|other| other.0 == entry.0);
+        (*entry, same.map(|(_, value)| *value))
+    })
 }
 
 fn push_key(keys: &mut Vec<u8>, side: u32, prefix: Prefix) {
@@ -165,7 +198,6 @@ impl Trie {
             map,
             key_bytes,
             value_bytes,
-            keys: [None, None],
         })
     }
 
@@ -174,25 +206,11 @@ impl Trie {
         move |source| DataplaneError::System { what, source }
     }
 
-    fn update(&mut self, side: u32, keys: &[u8], values: &[u8]) -> Result<(), DataplaneError> {
-        if let Some(known) = &mut self.keys[side as usize] {
-            known.extend_from_slice(keys);
-        }
+    fn update(&self, keys: &[u8], values: &[u8]) -> Result<(), DataplaneError> {
         let count = keys.len() / self.key_bytes;
         // SAFETY: `new` checked the lengths of keys and values, and there are `count` of each.
         let updated = unsafe { sys::update_batch(self.map.as_fd(), keys, values, count) };
         updated.map_err(self.failed())
-    }
-
-    fn clear(&mut self, side: u32) -> Result<(), DataplaneError> {
-        let known = self.keys[side as usize].take();
-        // If some keys are missing, the trie is searched for the remaining ones.
-        if known.is_none_or(|keys| self.delete(&keys).is_err()) {
-            let (found, _) = self.find(side)?;
-            self.delete(&found)?;
-        }
-        self.keys[side as usize] = Some(Vec::new());
-        Ok(())
     }
 
     fn delete(&self, keys: &[u8]) -> Result<(), DataplaneError> {

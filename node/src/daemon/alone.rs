@@ -3,18 +3,42 @@
 
 use std::time::Duration;
 
+use tokio::sync::oneshot::{self, error::TryRecvError};
 use tonic::Status;
 use tracing::{error, warn};
 use weir_coord::zookeeper::{NO_LIMITS, PolicyError, Publication};
 use weir_coord_core::trial::{Countdown, Trial, TrialAction};
-use weir_model::{Nanos, PolicyVersion, time::millis};
+use weir_model::{Nanos, PolicyDocument, PolicyVersion, time::millis};
 use weir_proto::admin::v1;
 
-use super::{Daemon, apply::change_list, state_file::LocalTrial};
-use crate::rpc::versions::policy_status;
+use super::{
+    Daemon,
+    apply::{ReplySender, change_list},
+    lists::listed_paths,
+    state_file::LocalTrial,
+};
+use crate::rpc::{Reply, versions::policy_status};
 
 const NOT_SAVED: &str =
     "the change could not be saved, so nothing was changed; see the daemon's log";
+
+/// A change that comes into force once its lists are checked and built.
+pub(super) struct LocalChange {
+    next: PolicyDocument,
+    /// The result of the check of the lists, until it has arrived.
+    check: Option<oneshot::Receiver<Result<(), Status>>>,
+    kind: ChangeKind,
+    reply: v1::ApplyReply,
+    reply_to: ReplySender,
+}
+
+#[derive(Clone, Copy)]
+enum ChangeKind {
+    /// A new file, with the time of its trial if it has one.
+    Apply(Option<Duration>),
+    /// The end of a trial.
+    RollBack,
+}
 
 impl Daemon {
     /// Continues a trial that was running when the daemon ended, with the time that was left.
@@ -25,22 +49,114 @@ impl Daemon {
         self.local_trial = waiting.map(|own| Countdown::read(own.trial, None, self.clock.steady()));
     }
 
+    /// Puts a file in force, and replies then.
     pub(super) fn apply_local(
         &mut self,
-        publication: &Publication,
-    ) -> Result<PolicyVersion, Status> {
-        if let Some(waiting) = &self.local_trial {
-            return Err(policy_status(&PolicyError::OnTrial(waiting.version())));
+        publication: Publication,
+        reply: v1::ApplyReply,
+        reply_to: ReplySender,
+    ) {
+        let next = match self.local_trial {
+            Some(waiting) => Err(policy_status(&PolicyError::OnTrial(waiting.version()))),
+            None => self.next_local_policy(&publication.document),
+        };
+        let next = match next {
+            Ok(next) => next,
+            Err(status) => return drop(reply_to.send(Reply::Refused(status))),
+        };
+        let has_lists = listed_paths(&next.policy).next().is_some();
+        let check = has_lists.then(|| {
+            let checked = self.list_check().run(next.policy.clone());
+            let (sender, result) = oneshot::channel();
+            tokio::spawn(async move { sender.send(checked.await) });
+            result
+        });
+        self.local_change = Some(LocalChange {
+            next,
+            check,
+            kind: ChangeKind::Apply(publication.trial),
+            reply,
+            reply_to,
+        });
+        self.poll_local_change();
+    }
+
+    /// Returns a document as the next version, unless another change is under way.
+    fn next_local_policy(&self, document: &str) -> Result<PolicyDocument, Status> {
+        let version = self.enforcement.policy_version().next();
+        if self.local_change.is_some() {
+            return Err(Status::failed_precondition(format!(
+                "revision {version} is coming into force: wait until its lists are loaded"
+            )));
         }
-        let version = publication.expected.next();
-        if let Some(within) = publication.trial {
-            self.begin_trial(version, within)?;
+        let next = self.enforcement.parse(version, document);
+        next.ok_or_else(|| Status::failed_precondition("the policy is no longer valid"))
+    }
+
+    /// Completes the change that is under way, if its lists are ready. Call it in each tick.
+    pub(super) fn poll_local_change(&mut self) {
+        let Some(mut change) = self.local_change.take() else {
+            return;
+        };
+        let done = match self.is_ready(&mut change) {
+            Ok(false) => {
+                self.local_change = Some(change);
+                return;
+            }
+            Ok(true) => self.complete(&change.next, change.kind),
+            Err(status) => Err(status),
+        };
+        if let (Err(status), ChangeKind::RollBack) = (&done, change.kind) {
+            error!(
+                error = status.message(),
+                "could not return to the previous policy"
+            );
         }
-        let done = self.activate_local(version, &publication.document);
-        if done.is_err() {
-            self.end_trial()?;
+        let _ = change.reply_to.send(match done {
+            Ok(()) => Reply::Complete(v1::ApplyReply {
+                version: change.next.version.0,
+                ..change.reply
+            }),
+            Err(status) => Reply::Refused(status),
+        });
+    }
+
+    fn is_ready(&mut self, change: &mut LocalChange) -> Result<bool, Status> {
+        match change.check.as_mut().map(oneshot::Receiver::try_recv) {
+            None => {}
+            Some(Ok(checked)) => checked?,
+            Some(Err(TryRecvError::Empty)) => return Ok(false),
+            Some(Err(TryRecvError::Closed)) => {
+                return Err(Status::internal("the check of the lists has failed"));
+            }
         }
-        done.map(|()| version)
+        change.check = None;
+        self.enforcement
+            .stage_policy(&change.next)
+            .map_err(|reason| {
+                Status::failed_precondition(format!(
+                    "this host cannot enforce this policy: {reason}"
+                ))
+            })
+    }
+
+    fn complete(&mut self, next: &PolicyDocument, kind: ChangeKind) -> Result<(), Status> {
+        match kind {
+            ChangeKind::Apply(trial) => {
+                if let Some(within) = trial {
+                    self.begin_trial(next.version, within)?;
+                }
+                let done = self.activate_local(next);
+                if done.is_err() {
+                    self.end_trial()?;
+                }
+                done
+            }
+            ChangeKind::RollBack => {
+                self.activate_local(next)?;
+                self.end_trial()
+            }
+        }
     }
 
     /// Saves the previous policy before anything is changed.
@@ -67,11 +183,9 @@ impl Daemon {
         Ok(())
     }
 
-    fn activate_local(&mut self, version: PolicyVersion, document: &str) -> Result<(), Status> {
-        if let Some(next) = self.enforcement.parse(version, document) {
-            self.enforcement.set_policy(next);
-        }
-        let is_in_force = self.enforcement.policy_version() == version;
+    fn activate_local(&mut self, next: &PolicyDocument) -> Result<(), Status> {
+        self.enforcement.set_policy(next.clone());
+        let is_in_force = self.enforcement.policy_version() == next.version;
         self.update_embedded_leader();
         if is_in_force {
             return Ok(());
@@ -87,18 +201,40 @@ impl Daemon {
         &mut self,
         version: Option<PolicyVersion>,
     ) -> Result<PolicyVersion, Status> {
-        let waiting = self.local_trial.map(|waiting| waiting.version());
+        // A change during a trial is its rollback.
+        let waiting = self.local_trial.filter(|_| self.local_change.is_none());
+        let waiting = waiting.map(|waiting| waiting.version());
         let waiting = waiting.filter(|waiting| version.is_none_or(|version| version == *waiting));
         let waiting = waiting.ok_or_else(|| policy_status(&PolicyError::NoTrial))?;
         self.end_trial()?;
         Ok(waiting)
     }
 
-    /// Returns to the policy before the trial.
+    /// Returns to the policy before the trial, and replies then.
     pub(super) fn roll_back_local(
         &mut self,
         version: Option<PolicyVersion>,
-    ) -> Result<v1::ApplyReply, Status> {
+        reply_to: ReplySender,
+    ) {
+        let next = match self.local_fallback(version) {
+            Ok(next) => next,
+            Err(status) => return drop(reply_to.send(Reply::Refused(status))),
+        };
+        self.local_change = Some(LocalChange {
+            reply: v1::ApplyReply {
+                changes: change_list(self.view().policy(), &next.policy),
+                ..v1::ApplyReply::default()
+            },
+            next,
+            check: None,
+            kind: ChangeKind::RollBack,
+            reply_to,
+        });
+        self.poll_local_change();
+    }
+
+    /// Returns the policy before the trial as the next version.
+    fn local_fallback(&self, version: Option<PolicyVersion>) -> Result<PolicyDocument, Status> {
         let remembered = self.enforcement.saved_trial();
         let waiting = remembered.filter(|_| self.local_trial.is_some());
         let asked =
@@ -109,18 +245,7 @@ impl Daemon {
                  apply its file",
             )
         })?;
-        let policy = self.enforcement.scope().parse(&document);
-        let policy = policy
-            .map_err(|_| Status::failed_precondition("the previous policy is no longer valid"))?;
-        let changes = change_list(self.view().policy(), &policy);
-        let version = self.enforcement.policy_version().next();
-        self.activate_local(version, &document)?;
-        self.end_trial()?;
-        Ok(v1::ApplyReply {
-            version: version.0,
-            changes,
-            warnings: Vec::new(),
-        })
+        self.next_local_policy(&document)
     }
 
     /// Counts the time of the trial.
@@ -129,14 +254,11 @@ impl Daemon {
             return;
         };
         match due {
+            TrialAction::RollBack(_) if self.local_change.is_some() => {}
             TrialAction::RollBack(version) => {
                 warn!(%version, "the revision was not confirmed in time; returning to the previous one");
-                if let Err(status) = self.roll_back_local(None) {
-                    error!(
-                        error = status.message(),
-                        "could not return to the previous policy; will retry"
-                    );
-                }
+                // A failure is logged, and the countdown repeats the action.
+                self.roll_back_local(None, oneshot::channel().0);
             }
             TrialAction::Note(trial) => {
                 let noted = self.enforcement.saved_trial();

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use tokio::{sync::oneshot, time::timeout};
 use tonic::Status;
-use tracing::{error, field::Empty, info_span};
+use tracing::{field::Empty, info_span};
 use weir_coord::{
     fleet::Fleet,
     traces::TARGET,
     zookeeper::{PolicyError, Publication, ZooKeeperHandle},
 };
 use weir_coord_core::record::LiveNode;
-use weir_language::{Draft, NamedList, Severity};
+use weir_language::{Draft, Severity};
 use weir_model::{
     Policy, PolicyDocument, PolicyVersion, change::changes, names::join_names,
     policy::MIN_LEASES_TO_FORGET,
@@ -21,7 +21,7 @@ use weir_proto::admin::v1;
 use super::{
     Coordination, Daemon,
     experiments::{authored_policy, check_trial, with_running_arms},
-    read_list,
+    lists::ListCheck,
     room::check_slots,
 };
 use crate::{
@@ -38,7 +38,7 @@ use crate::{
 /// Time that a request waits until its document is active.
 const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(8);
 
-type ReplySender = oneshot::Sender<Reply<v1::ApplyReply>>;
+pub(super) type ReplySender = oneshot::Sender<Reply<v1::ApplyReply>>;
 
 impl Daemon {
     /// Checks a document, lists its changes and, unless the request is a dry run, stores it. The reply follows
@@ -60,7 +60,7 @@ impl Daemon {
             .filter(|problem| problem.severity == Severity::Warning)
             .map(ToString::to_string)
             .collect();
-        let (need, lists) = (checked.need.clone(), checked.lists.clone());
+        let need = checked.need.clone();
         let policy = match checked.into_result() {
             Ok(policy) => policy,
             Err(problems) => {
@@ -119,9 +119,9 @@ impl Daemon {
             let conflict = PolicyError::Conflict { expected, current };
             let _ = reply_to.send(Reply::Refused(policy_status(&conflict)));
         } else if request.dry_run {
-            let node = self.node_info.name.clone();
+            let lists = self.list_check();
             tokio::spawn(async move {
-                let _ = reply_to.send(match check_lists(lists, node).await {
+                let _ = reply_to.send(match lists.run(policy).await {
                     Ok(()) => Reply::Complete(reply),
                     Err(status) => Reply::Refused(status),
                 });
@@ -132,7 +132,7 @@ impl Daemon {
                 origin: author::origin(request.author, None),
                 ..Publication::new(stored, expected)
             };
-            self.publish(publication, lists, reply, reply_to);
+            self.publish(publication, policy, reply, reply_to);
         }
     }
 
@@ -186,28 +186,22 @@ impl Daemon {
         }
     }
 
+    /// Returns a check of the lists on this host.
+    pub(super) fn list_check(&self) -> ListCheck {
+        ListCheck::new(self.enforcement.lists(), &self.node_info.name)
+    }
+
     fn publish(
         &mut self,
         publication: Publication,
-        lists: Vec<NamedList>,
+        policy: Policy,
         reply: v1::ApplyReply,
         reply_to: ReplySender,
     ) {
-        let node = self.node_info.name.clone();
         let Coordination::Fleet(fleet) = &self.coordination else {
-            let put = match list_errors(&lists, &node) {
-                None => self.apply_local(&publication),
-                Some(reason) => Err(Status::failed_precondition(reason)),
-            };
-            let _ = reply_to.send(match put {
-                Ok(version) => Reply::Complete(v1::ApplyReply {
-                    version: version.0,
-                    ..reply
-                }),
-                Err(status) => Reply::Refused(status),
-            });
-            return;
+            return self.apply_local(publication, reply, reply_to);
         };
+        let lists = self.list_check();
         if fleet.leader().is_none() {
             let _ = reply_to.send(Reply::NoLeader);
             return;
@@ -223,7 +217,7 @@ impl Daemon {
             otel.status_description = Empty,
         );
         self.packet_portion.spawn_change(async move {
-            if let Err(status) = check_lists(lists, node).await {
+            if let Err(status) = lists.run(policy).await {
                 let _ = reply_to.send(Reply::Refused(status));
                 return;
             }
@@ -255,34 +249,6 @@ impl Daemon {
             let _ = reply_to.send(answer);
         });
     }
-}
-
-/// Returns an error if one of these lists has errors on this host. This may take seconds.
-async fn check_lists(lists: Vec<NamedList>, node: String) -> Result<(), Status> {
-    let checked = tokio::task::spawn_blocking(move || list_errors(&lists, &node)).await;
-    match checked {
-        Ok(None) => Ok(()),
-        Ok(Some(reason)) => Err(Status::failed_precondition(reason)),
-        Err(error) => Err(Status::internal(error.to_string())),
-    }
-}
-
-/// Returns the errors of the first list that cannot be used on this host; `None` if all are valid or missing.
-/// The text quotes no lines: the client may see limits, but not this host's files.
-fn list_errors(lists: &[NamedList], node: &str) -> Option<String> {
-    let paths = lists.iter().map(|list| &list.path);
-    let mut files = paths.filter_map(|path| Some((path, read_list(path).ok()?)));
-    files.find_map(|(path, content)| {
-        let problems = weir_language::prefix_list(content).err()?;
-        for problem in &problems {
-            error!("{path}:{problem}");
-        }
-        let lines: Vec<String> = problems.iter().map(|one| one.line.to_string()).collect();
-        Some(format!(
-            "the list {path} on {node} has errors in line {}; see its log, or run `weir check` there",
-            lines.join(", ")
-        ))
-    })
 }
 
 /// Returns an error that lists running daemons which are too old to read this document.

@@ -2,6 +2,7 @@
 
 mod host;
 mod joining;
+mod staging;
 #[cfg(test)]
 mod tests;
 mod trace;
@@ -89,9 +90,11 @@ impl Enforcement {
         let saved = saved.and_then(|(version, text)| parse(scope, version, &text));
         let mut host = LocalHost::new(node, dataplane, state_file);
         host.remove_offender_limit();
+        let limits = HostLimits::new(config, saved, &mut host, weir_loader::now());
+        host.staging.stop_waiting();
         Self {
             scope,
-            limits: HostLimits::new(config, saved, &mut host, weir_loader::now()),
+            limits,
             host,
         }
     }
@@ -227,11 +230,30 @@ impl Enforcement {
         self.limits.retry_policy(&mut self.host, weir_loader::now())
     }
 
-    /// Retries what could not be saved or prepared, and follows changed lists. Call it about once a second.
+    /// Writes a policy beside the active one, for a host alone. Returns false while its lists are not ready.
+    ///
+    /// # Errors
+    ///
+    /// The reason why the kernel refuses it.
+    pub fn stage_policy(&mut self, next: &PolicyDocument) -> Result<bool, String> {
+        self.host.write(next).map_err(|error| error.to_string())
+    }
+
+    /// Goes on with all that has waited for the building of lists. Call it in each tick.
+    pub fn follow_lists(&mut self) {
+        if self.host.awaited.is_some() {
+            self.limits.retry_preparation(&mut self.host);
+        }
+        if let Some(active) = self.limits.policy() {
+            self.host.follow_lists(active);
+        }
+    }
+
+    /// Retries what could not be saved or prepared, and looks for changed lists. Call it about once a second.
     pub fn retry_persisting(&mut self) {
         self.host.state_file.retry_persisting();
         if let Some(active) = self.limits.policy() {
-            self.host.follow_lists(active);
+            self.host.check_lists(active);
         }
         self.limits.retry_preparation(&mut self.host);
     }

@@ -14,6 +14,7 @@ use super::{
     Coordination, Daemon,
     apply::{change_list, check_readers, wait_until_active},
     experiments::{authored_policy, with_running_arms},
+    lists::ListCheck,
     room::check_slots,
 };
 use crate::{
@@ -65,13 +66,7 @@ impl Daemon {
         reply_to: ReplySender<v1::ApplyReply>,
     ) {
         if matches!(self.coordination, Coordination::Embedded { .. }) {
-            let _ = reply_to.send(
-                match self.roll_back_local(request.version.map(PolicyVersion)) {
-                    Ok(reply) => Reply::Complete(reply),
-                    Err(status) => Reply::Refused(status),
-                },
-            );
-            return;
+            return self.roll_back_local(request.version.map(PolicyVersion), reply_to);
         }
         let Some((zookeeper, reply_to)) = self.require_leader(reply_to) else {
             return;
@@ -79,11 +74,17 @@ impl Daemon {
         let in_force = authored_policy(self.policy_in_force()).into_owned();
         let readers = self.coordination.fleet().map_or(&[][..], Fleet::live);
         let readers = readers.to_vec();
-        let slots = self.host_slots();
+        let room = (self.host_slots(), self.list_check());
         let is_on_trial = self.trial().is_some();
         self.packet_portion.spawn_change(async move {
-            let rolled_back =
-                roll_back(&zookeeper, (&in_force, &readers, &slots), request, is_on_trial).await;
+            let rolled_back = roll_back(
+                &zookeeper,
+                (&in_force, &readers),
+                room,
+                request,
+                is_on_trial,
+            )
+            .await;
             let _ = reply_to.send(rolled_back.unwrap_or_else(Reply::Refused));
         });
     }
@@ -168,7 +169,8 @@ impl Daemon {
 
 async fn roll_back(
     zookeeper: &ZooKeeperHandle,
-    (before, readers, slots): (&Policy, &[LiveNode], &HostSlots),
+    (before, readers): (&Policy, &[LiveNode]),
+    (slots, lists): (HostSlots, ListCheck),
     request: v1::RollbackRequest,
     is_on_trial: bool,
 ) -> Result<Reply<v1::ApplyReply>, Status> {
@@ -217,7 +219,8 @@ async fn roll_back(
     let stored = with_running_arms(&document, &records);
     // A host with too few slots must not keep a pending revision or a trial from ending.
     if target != last || !(is_coming || is_on_trial) {
-        check_slots(slots, &policy, &stored)?;
+        check_slots(&slots, &policy, &stored)?;
+        lists.check_room(policy.clone()).await?;
     }
     let publication = Publication {
         ends_trial: true,

@@ -3,10 +3,10 @@
 //! The last good copy of a list is kept in the state directory. It stays in force while the file is missing or
 //! has errors, also after a restart.
 
+mod check;
 mod file;
 
 use std::{
-    borrow::Cow,
     collections::{BTreeMap, BTreeSet},
     fs,
     path::{Path, PathBuf},
@@ -16,16 +16,13 @@ use std::{
 };
 
 use tracing::{error, info, warn};
-use weir_language::prefix_list;
-use weir_loader::DataplaneError;
-use weir_model::{LimitId, Policy, message::ListReport, prefix::Prefix};
-use weir_system::{
-    durable,
-    follow::{Follower, Stamp},
-};
+use weir_loader::{DataplaneError, Edition, Listed};
+use weir_model::{Limit, LimitId, Policy, message::ListReport, prefix::Prefix};
+use weir_system::{durable, follow::Follower};
 
+pub(super) use check::ListCheck;
 pub(crate) use file::read_list;
-use file::{CheckRequest, CheckResult, Content, copy, next, read};
+use file::{CheckRequest, CheckResult, Content, copy, next};
 
 /// The lists of all policies that this daemon has enforced.
 #[derive(Debug)]
@@ -41,13 +38,17 @@ pub(super) struct Lists {
     has_changed: bool,
     /// The lists in the report to the leader, as of the latest check.
     reports: Vec<ListReport>,
+    /// A list of all addresses.
+    anywhere: Edition,
 }
 
 #[derive(Debug)]
 struct List {
+    /// The content that the kernel has accepted last.
     content: Content,
-    /// The previous content, until the kernel has accepted the new one.
-    former: Option<Content>,
+    /// A newer content, until the kernel has accepted or refused it. Meanwhile the file is not read again, so a list
+    /// that changes faster than it loads still comes into force.
+    candidate: Option<Content>,
     /// True until the kernel has accepted the list's first content.
     is_first: bool,
     follower: Follower,
@@ -74,92 +75,91 @@ impl Lists {
             pending_results: None,
             has_changed: false,
             reports: Vec::new(),
+            anywhere: Prefix::ANYWHERE.to_vec().into(),
         }
     }
 
-    /// Passes a policy, with the prefixes of its lists, to the kernel. If the kernel refuses the new content of
-    /// a list, the last good copy is used instead.
+    /// Passes the known lists of a policy to `put`, which writes them to the kernel, and returns `None` until that is
+    /// done. If the kernel refuses the new content of a list, the last good copy is used instead.
     pub(super) fn load_policy<T>(
         &mut self,
         policy: &Policy,
-        mut put: impl FnMut(&Policy) -> Result<T, DataplaneError>,
-    ) -> Result<T, DataplaneError> {
+        mut put: impl FnMut(&Self) -> Result<Option<T>, DataplaneError>,
+    ) -> Result<Option<T>, DataplaneError> {
+        let named: BTreeSet<&str> = listed_paths(policy).collect();
         loop {
-            match put(&self.expand(policy)) {
+            match put(self) {
+                Ok(None) => return Ok(None),
                 Ok(done) => {
-                    self.mark_accepted();
+                    self.mark_accepted(&named);
                     return Ok(done);
                 }
-                Err(error) if self.handle_refusal(&error) => {}
+                Err(error) if self.handle_refusal(&named, &error) => {}
                 Err(error) => return Err(error),
             }
         }
     }
 
-    /// Returns the policy with the prefixes of its lists in `to`, `from` and `except`. Unknown lists are read
-    /// first.
-    pub(super) fn expand<'p>(&mut self, policy: &'p Policy) -> Cow<'p, Policy> {
-        if listed_paths(policy).next().is_none() {
-            return Cow::Borrowed(policy);
-        }
-        let limits = policy.limits.iter().cloned().map(|mut limit| {
-            let is_block = limit.is_block();
-            let matches = &mut limit.matches;
-            if let Some(path) = &matches.to_file {
-                matches.to.extend_from_slice(self.prefixes(path));
-            }
-            if let Some(path) = &matches.from_file {
-                matches.from.extend_from_slice(self.prefixes(path));
-            }
-            if let Some(path) = &matches.except_file {
-                matches.except.extend_from_slice(self.prefixes(path));
+    /// Returns the newest editions of a limit's lists.
+    pub(super) fn of_limit(&self, limit: &Limit) -> Listed {
+        let content = |path: &Option<String>| Some(self.known.get(path.as_ref()?)?.newest());
+        let edition = |content: &Content| content.prefixes.clone();
+        let matches = &limit.matches;
+        Listed {
+            to: content(&matches.to_file).map(edition),
+            from: content(&matches.from_file).map(edition),
+            except: content(&matches.except_file).map(|content| match content.digest {
                 // Without its exceptions, "all but these" would close the service to everybody.
-                if is_block && self.is_missing(path) {
-                    matches.except.extend(Prefix::ANYWHERE);
-                }
-            }
-            limit
-        });
-        Cow::Owned(Policy {
-            limits: limits.collect(),
-            fleet: policy.fleet.clone(),
-        })
+                0 if limit.is_block() => self.anywhere.clone(),
+                _ => edition(content),
+            }),
+        }
     }
 
-    /// Returns the copy that was in force before a restart, until the file has been read.
-    fn prefixes(&mut self, path: &str) -> &[Prefix] {
-        if !self.known.contains_key(path) {
-            let list = match self.last_good_copy(path) {
-                Some(content) => List {
-                    due: Some(Instant::now()),
-                    ..List::new(content, Follower::default())
-                },
-                None => self.first_read(
-                    path,
-                    Follower::new(Stamp::of(path)),
-                    read(path, &self.copy_of(path)),
-                ),
+    /// Returns the policy with the prefixes of its known lists in `to`, `from` and `except`.
+    pub(super) fn expand(&self, policy: &Policy) -> Policy {
+        let limits = policy.limits.iter().cloned().map(|mut limit| {
+            let Listed { to, from, except } = self.of_limit(&limit);
+            let matches = &mut limit.matches;
+            matches.to.extend_from_slice(&to.unwrap_or_default());
+            matches.from.extend_from_slice(&from.unwrap_or_default());
+            matches
+                .except
+                .extend_from_slice(&except.unwrap_or_default());
+            limit
+        });
+        Policy {
+            limits: limits.collect(),
+            fleet: policy.fleet.clone(),
+        }
+    }
+
+    /// Reads the unknown lists of a policy in this thread, as the daemon starts. The copy that was in force before a
+    /// restart counts until the file has been read.
+    pub(super) fn read_now(&mut self, policy: &Policy) {
+        for path in listed_paths(policy) {
+            if self.known.contains_key(path) {
+                continue;
+            }
+            let Some(content) = Content::of_copy(&self.copy_of(path)) else {
+                self.process_result(self.first_check(path).run());
+                continue;
+            };
+            let list = List {
+                due: Some(Instant::now()),
+                ..List::new(content)
             };
             self.known.insert(path.to_owned(), list);
         }
-        &self.known[path].content.prefixes
     }
 
-    fn first_read(&self, path: &str, follower: Follower, read: Result<Content, String>) -> List {
-        let kept = self.last_good_copy(path);
-        match read {
-            Ok(content) => List {
-                is_first: kept.is_none(),
-                former: kept,
-                ..List::new(content, follower)
-            },
-            Err(fault) => {
-                error!(path, %fault, kept = kept.is_some(), "this list cannot be used; keeping the last good copy");
-                List {
-                    fault,
-                    ..List::new(kept.unwrap_or_default(), follower)
-                }
-            }
+    fn first_check(&self, path: &str) -> CheckRequest {
+        CheckRequest {
+            path: path.to_owned(),
+            copy: self.copy_of(path),
+            follower: Follower::default(),
+            is_due: true,
+            known: None,
         }
     }
 
@@ -216,20 +216,19 @@ impl Lists {
     fn start_check(&mut self, named: &BTreeSet<&str>) {
         let now = Instant::now();
         let known = named.iter().filter_map(|path| {
-            let list = self.known.get(*path)?;
+            let list = self
+                .known
+                .get(*path)
+                .filter(|list| list.candidate.is_none())?;
             Some(CheckRequest {
                 path: (*path).to_owned(),
                 copy: self.copy_of(path),
                 follower: list.follower.clone(),
                 is_due: list.due.is_some_and(|due| due <= now),
+                known: Some(list.content.clone()),
             })
         });
-        let awaited = self.awaited.iter().map(|path| CheckRequest {
-            path: path.clone(),
-            copy: self.copy_of(path),
-            follower: Follower::default(),
-            is_due: true,
-        });
+        let awaited = self.awaited.iter().map(|path| self.first_check(path));
         let requests: Vec<CheckRequest> = known.chain(awaited).collect();
         if requests.is_empty() || self.pending_results.is_some() {
             return;
@@ -253,22 +252,19 @@ impl Lists {
         }
     }
 
-    fn process_result(
-        &mut self,
-        CheckResult {
+    fn process_result(&mut self, result: CheckResult) {
+        let CheckResult {
             path,
             follower,
+            kept,
             read,
-        }: CheckResult,
-    ) {
+        } = result;
         self.awaited.remove(&path);
-        let Some(list) = self.known.get_mut(&path) else {
-            if let Some(read) = read {
-                let list = self.first_read(&path, follower, read);
-                self.known.insert(path, list);
-            }
-            return;
-        };
+        let is_known = self.known.contains_key(&path);
+        let list = self.known.entry(path.clone()).or_insert_with(|| List {
+            is_first: kept.is_none() && matches!(read, Some(Ok(_))),
+            ..List::new(kept.unwrap_or_default())
+        });
         list.follower = follower;
         let Some(read) = read else {
             return;
@@ -277,25 +273,28 @@ impl Lists {
         match read {
             Ok(content) => {
                 list.fault.clear();
-                if list.content != content {
-                    let prefixes = content.prefixes.len();
-                    info!(path, prefixes, "list changed");
-                    list.former = Some(std::mem::replace(&mut list.content, content));
-                    self.has_changed = true;
+                if list.content.prefixes != content.prefixes {
+                    if is_known {
+                        info!(path, prefixes = content.prefixes.len(), "list changed");
+                        self.has_changed = true;
+                    }
+                    list.candidate = Some(content);
                 }
             }
             Err(fault) => {
-                error!(path, %fault, "this list cannot be used; keeping the last good copy");
+                let kept = list.content.digest != 0;
+                error!(path, %fault, kept, "this list cannot be used; keeping the last good copy");
                 list.fault = fault;
             }
         }
     }
 
-    /// Marks the lists as valid: the kernel has accepted them.
-    fn mark_accepted(&mut self) {
+    /// Marks these lists as valid: the kernel has accepted them.
+    fn mark_accepted(&mut self, named: &BTreeSet<&str>) {
         for (path, list) in &mut self.known {
-            let is_first = std::mem::take(&mut list.is_first);
-            if list.former.take().is_some() || is_first {
+            if let Some(content) = list.candidate.take_if(|_| named.contains(path.as_str())) {
+                list.content = content;
+                list.is_first = false;
                 let copy = copy(&self.directory, path);
                 if let Err(error) = durable::put_in_place_soon(&next(&copy), &copy) {
                     warn!(path, %error, "could not save a copy of this list for a restart");
@@ -304,21 +303,22 @@ impl Lists {
         }
     }
 
-    /// Handles a policy that the kernel refused. Returns true if a list went back to its last good copy.
-    fn handle_refusal(&mut self, error: &DataplaneError) -> bool {
-        // A list that was never in force is read again with the next policy that refers to it.
-        self.known.retain(|_, list| !list.is_first);
-        let mut is_other = false;
+    /// Handles a policy with these lists that the kernel refused. Returns true if a list went back to its last good copy.
+    fn handle_refusal(&mut self, named: &BTreeSet<&str>, error: &DataplaneError) -> bool {
+        let mut has_reverted = false;
         for (path, list) in &mut self.known {
-            if let Some(former) = list.former.take() {
+            if named.contains(path.as_str()) && !list.is_first && list.candidate.take().is_some() {
                 error!(path, %error, "this list cannot be enforced here; keeping the last good copy");
-                list.content = former;
                 list.fault = error.to_string();
                 list.due = Some(Instant::now() + RETRY_PAUSE);
-                is_other = true;
+                has_reverted = true;
             }
         }
-        is_other
+        if !has_reverted {
+            // A list that was never in force is read again with the next policy that refers to it.
+            (self.known).retain(|path, list| !(list.is_first && named.contains(path.as_str())));
+        }
+        has_reverted
     }
 
     /// Returns the state of the active policy's lists for the report to the leader.
@@ -342,29 +342,28 @@ impl Lists {
         })
     }
 
-    /// Returns the last good copy.
-    fn last_good_copy(&self, path: &str) -> Option<Content> {
-        let copy = fs::read(self.copy_of(path)).ok()?;
-        prefix_list(copy).ok().map(Content::new)
-    }
-
     fn copy_of(&self, path: &str) -> PathBuf {
         copy(&self.directory, path)
     }
 }
 
-fn listed_paths(policy: &Policy) -> impl Iterator<Item = &str> {
+/// Returns the paths of the lists of all limits.
+pub(super) fn listed_paths(policy: &Policy) -> impl Iterator<Item = &str> {
     let limits = policy.limits.iter();
     limits.flat_map(|limit| limit.matches.lists())
 }
 
 impl List {
-    fn new(content: Content, follower: Follower) -> Self {
+    fn newest(&self) -> &Content {
+        self.candidate.as_ref().unwrap_or(&self.content)
+    }
+
+    fn new(content: Content) -> Self {
         Self {
             content,
-            former: None,
+            candidate: None,
             is_first: false,
-            follower,
+            follower: Follower::default(),
             due: None,
             fault: String::new(),
             named: Instant::now(),
@@ -388,7 +387,9 @@ mod tests {
 
     /// Passes the policy to a kernel that has room for three sources.
     fn sources(lists: &mut Lists, policy: &Policy) -> Vec<String> {
-        let put = lists.load_policy(policy, |whole| {
+        lists.read_now(policy);
+        let put = lists.load_policy(policy, |lists| {
+            let whole = lists.expand(policy);
             let from = &whole.limits[0].matches.from;
             if from.len() > 3 {
                 return Err(DataplaneError::TooLarge {
@@ -397,9 +398,9 @@ mod tests {
                     most: 3,
                 });
             }
-            Ok(from.iter().map(ToString::to_string).collect())
+            Ok(Some(from.iter().map(ToString::to_string).collect()))
         });
-        put.unwrap()
+        put.unwrap().unwrap()
     }
 
     /// Checks the files until the condition holds.
@@ -434,10 +435,8 @@ mod tests {
                     .collect::<Vec<_>>()
                     .join(" ")
             };
-            let put = lists.load_policy(&policy, |whole| {
-                Ok(Vec::from_iter(whole.limits.iter().map(of)))
-            });
-            put.unwrap()
+            lists.read_now(&policy);
+            Vec::from_iter(lists.expand(&policy).limits.iter().map(of))
         };
         let mut lists = Lists::new(directory.path());
         assert_eq!(

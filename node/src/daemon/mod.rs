@@ -76,6 +76,7 @@ use crate::{
     serve::gate::Leases,
     world::World,
 };
+use alone::LocalChange;
 use bans::BanWriter;
 use clock::{CLOCK_CHECK_PERIOD, HostClock};
 use health::OwnHealth;
@@ -111,6 +112,8 @@ pub struct Daemon {
     clock: HostClock,
     /// The trial on a host alone.
     local_trial: Option<Countdown>,
+    /// The change on a host alone that waits for its lists.
+    local_change: Option<LocalChange>,
     /// The time of the latest check of the interfaces.
     last_maintenance: Instant,
     ticks: TickTimes,
@@ -203,6 +206,7 @@ impl Daemon {
             packet_portion: PacketPortion::default(),
             clock: HostClock::default(),
             local_trial: None,
+            local_change: None,
             last_maintenance: Instant::now(),
             ticks,
             thread_time: ThreadTime::default(),
@@ -473,6 +477,8 @@ impl Daemon {
             }
         }
         self.poll_trial(self.clock.steady());
+        self.poll_local_change();
+        self.enforcement.follow_lists();
         if let Some((experiments, fleet)) = self.experiments.as_mut().zip(self.coordination.fleet())
         {
             let leader = fleet.leader().map(|_| fleet.zookeeper());

@@ -267,7 +267,8 @@ impl StateFile {
     pub fn expanded_policy(&mut self, scope: Scope) -> Option<(Policy, PolicyVersion)> {
         let (version, document) = self.state.policy.as_ref()?;
         let policy = scope.parse(document).ok()?;
-        Some((self.lists.expand(&policy).into_owned(), *version))
+        self.lists.read_now(&policy);
+        Some((self.lists.expand(&policy), *version))
     }
 
     /// Saves the membership.

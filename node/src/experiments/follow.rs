@@ -156,7 +156,11 @@ pub(super) async fn settled(store: &RequestsStore) -> Result<InForce, PolicyErro
 }
 
 /// Returns the experiments to end, and the limits document to publish unless it is in force.
-fn plan(records: Vec<Record>, in_force: &InForce, slots: &HostSlots) -> (Vec<(Record, Phase)>, Option<String>) {
+fn plan(
+    records: Vec<Record>,
+    in_force: &InForce,
+    slots: &HostSlots,
+) -> (Vec<(Record, Phase)>, Option<String>) {
     let documents = Documents::new(&in_force.limits, &in_force.requests.text);
     let superseded = Phase::Ended(End::Policy);
     let (mut ends, mut kept) = (Vec::new(), Vec::new());

@@ -532,7 +532,12 @@ fn embedded_coordination(config: &NodeConfig) -> Coordination {
     }
 }
 
-fn live(config: &NodeConfig, grpc: &GrpcSettings, commit: Commit, dataplane: Option<&Dataplane>) -> LiveRecord {
+fn live(
+    config: &NodeConfig,
+    grpc: &GrpcSettings,
+    commit: Commit,
+    dataplane: Option<&Dataplane>,
+) -> LiveRecord {
     LiveRecord {
         node: config.node.id,
         name: config.node.name.clone(),

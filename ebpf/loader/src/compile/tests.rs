@@ -9,6 +9,7 @@ use weir_model::{
 };
 
 use super::*;
+use crate::prefixes::{Listed, Prefixes, Recipe};
 
 const CAPACITY: Capacity = Capacity {
     slots: maps::DEFAULT_SLOTS as u32,
@@ -53,6 +54,12 @@ fn policy(limits: Vec<Limit>) -> Policy {
         limits: limits.into(),
         ..Policy::default()
     }
+}
+
+/// Returns the addresses of a policy without lists, and the source set of each limit.
+fn addresses_of(policy: &Policy) -> Result<(Prefixes, Vec<u8>), DataplaneError> {
+    let (recipe, sets) = Recipe::of(policy, |_| Listed::default())?;
+    Ok((Prefixes::build(recipe.into(), &[])?, sets))
 }
 
 /// Returns the entry of the longest matching prefix, as a trie does.
@@ -110,21 +117,22 @@ proptest! {
         addresses in prop::collection::vec(address(), 20),
     ) {
         let policy = policy(limits);
-        let tables = compile(&policy, CAPACITY).unwrap();
+        let (tables, sets) = addresses_of(&policy).unwrap();
         for address in addresses {
             let within = |prefixes: &[Prefix]| {
                 prefixes.is_empty() || prefixes.iter().any(|one| one.contains(host(address)))
             };
-            let found = longest(&tables.destinations, address);
-            let found = found.map_or(&[][..], |service| &tables.services[service]);
+            let found = longest(&tables.destinations.entries, address);
+            let found = found.map_or(&[][..], |service| &tables.destinations.services[service as usize]);
             let expected: Vec<usize> = (0..policy.limits.len())
                 .filter(|limit| within(&policy.limits[*limit].matches.to))
                 .collect();
             prop_assert_eq!(found, &expected[..]);
 
-            let bits = longest(&tables.sources, address).unwrap_or(0);
-            for (limit, (_, _, rule)) in policy.limits.iter().zip(&tables.rules) {
-                let is_in = match rule.source_set {
+            let [low, high] = longest(&tables.sources, address).unwrap_or_default();
+            let bits = u64::from(low) | u64::from(high) << 32;
+            for (limit, set) in policy.limits.iter().zip(&sets) {
+                let is_in = match set {
                     0 => true,
                     set => bits >> (set - 1) & 1 == 1,
                 };
@@ -140,13 +148,13 @@ proptest! {
 fn too_many_limits_for_an_address_are_refused() {
     let everywhere = |number| limit(&format!("limit-{number}"), Vec::new(), Vec::new());
     let mut limits: Vec<Limit> = (0..32).map(everywhere).collect();
-    assert!(compile(&policy(limits.clone()), CAPACITY).is_ok());
+    assert!(addresses_of(&policy(limits.clone())).is_ok());
     limits.push(limit(
         "one-more",
         vec!["192.0.2.0/24".parse().unwrap()],
         Vec::new(),
     ));
-    let error = compile(&policy(limits), CAPACITY).unwrap_err().to_string();
+    let error = addresses_of(&policy(limits)).unwrap_err().to_string();
     assert!(
         error.contains("33 limits apply to 192.0.2.0/24, and at most 32 can"),
         "{error}"
@@ -182,7 +190,7 @@ fn policies_that_do_not_fit_are_refused() {
             vec![host(address)],
         )
     };
-    let error = compile(&policy((0..65).map(one_each).collect()), CAPACITY)
+    let error = addresses_of(&policy((0..65).map(one_each).collect()))
         .unwrap_err()
         .to_string();
     assert_eq!(
@@ -198,10 +206,7 @@ fn policies_that_do_not_fit_are_refused() {
 #[test]
 fn equal_lists_of_limits_share_a_service() {
     let to = (0..200_u32).map(|number| host(IpAddr::from((0x0a00_0000 + number).to_be_bytes())));
-    let tables = compile(
-        &policy(vec![limit("many", to.collect(), Vec::new())]),
-        CAPACITY,
-    )
-    .unwrap();
-    assert_eq!((tables.services.len(), tables.destinations.len()), (1, 200));
+    let many = limit("many", to.collect(), Vec::new());
+    let tables = addresses_of(&policy(vec![many])).unwrap().0.destinations;
+    assert_eq!((tables.services.len(), tables.entries.len()), (1, 200));
 }

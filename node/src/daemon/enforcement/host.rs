@@ -13,7 +13,10 @@ use weir_model::{
     Amount, HotKey, Limit, LimitId, Nanos, NodeId, Policy, PolicyDocument, PolicyVersion, Term,
 };
 
-use super::trace::PolicyTrace;
+use super::{
+    staging::{Staging, StagingError},
+    trace::PolicyTrace,
+};
 use crate::daemon::{
     known::Known, observation::Observation, rates::LocalRates, state_file::StateFile,
 };
@@ -29,6 +32,11 @@ pub(super) struct LocalHost {
     pub(super) known: Known,
     /// The tables of the prepared policy, until something overwrites them.
     prepared: Option<(PolicyDocument, PreparedTables)>,
+    pub(super) staging: Staging,
+    /// The next policy, while its preparation waits for lists.
+    pub(super) awaited: Option<PolicyVersion>,
+    /// True until the changed lists of the active policy are in force, or refused.
+    has_changed_lists: bool,
     /// The saved policy before the latest change.
     former: Option<(PolicyVersion, String)>,
     /// The span of the latest policy that is not active yet.
@@ -64,18 +72,33 @@ impl LocalHost {
             rates: LocalRates::new(),
             observation: Observation::new(weir_loader::now()),
             prepared: None,
+            staging: Staging::default(),
+            awaited: None,
+            has_changed_lists: false,
             former: None,
             trace: None,
         }
     }
 
-    /// Applies the changed prefix lists of the active policy.
-    pub(super) fn follow_lists(&mut self, active: &PolicyDocument) {
-        if self.dataplane.is_none() || !self.state_file.lists.check_files(&active.policy) {
-            return;
+    /// Looks for changes in the lists of the active policy.
+    pub(super) fn check_lists(&mut self, active: &PolicyDocument) {
+        if self.dataplane.is_some() {
+            self.has_changed_lists |= self.state_file.lists.check_files(&active.policy);
         }
-        if let Err(error) = self.load(active) {
-            error!(%error, "cannot enforce the changed lists here; keeping the previous ones");
+    }
+
+    /// Puts the changed lists of the active policy in force once they are built, and then copies them to the second side.
+    pub(super) fn follow_lists(&mut self, active: &PolicyDocument) {
+        if self.has_changed_lists {
+            let loaded = self.load(active);
+            self.has_changed_lists = matches!(loaded, Ok(false));
+            if let Err(error) = loaded {
+                error!(%error, "cannot enforce the changed lists here; keeping the previous ones");
+            }
+        } else if let Some(dataplane) = &mut self.dataplane
+            && self.prepared.is_none()
+        {
+            self.staging.mirror(dataplane);
         }
     }
 
@@ -95,21 +118,52 @@ impl LocalHost {
     /// Removes the limits of another fleet.
     pub(super) fn remove_limits(&mut self) -> Result<(), DataplaneError> {
         self.prepared = None;
+        self.staging.activated();
         let remove = |maps: &mut Dataplane| maps.activate(&Policy::default(), PolicyVersion(0));
         self.dataplane.as_mut().map_or(Ok(()), remove)
     }
 
-    /// Writes a policy to the kernel with the prefixes of its lists, and activates it.
-    fn load(&mut self, document: &PolicyDocument) -> Result<(), DataplaneError> {
+    /// Writes a policy beside the active one, unless it is there. Returns false while its lists are not ready.
+    pub(super) fn write(&mut self, document: &PolicyDocument) -> Result<bool, StagingError> {
+        // After a restore of ZooKeeper a version may have another text.
+        let is_this = |(prepared, _): &(PolicyDocument, _)| {
+            prepared.version == document.version && prepared.text == document.text
+        };
+        let Some(dataplane) = &mut self.dataplane else {
+            return Ok(true);
+        };
+        if self.prepared.as_ref().is_some_and(is_this) {
+            return Ok(true);
+        }
+        if self.staging.is_taken(document.version) {
+            return Ok(false);
+        }
         self.prepared = None;
+        dataplane.set_keeps_key_shares(keeps_key_shares(&self.state_file, &document.policy));
+        let tables = (self.staging).write(document, &mut self.state_file.lists, dataplane)?;
+        self.prepared = tables.map(|tables| (document.clone(), tables));
+        Ok(self.prepared.is_some())
+    }
+
+    /// Activates a policy, prepared or not. Returns false while its lists are not ready.
+    fn load(&mut self, document: &PolicyDocument) -> Result<bool, StagingError> {
+        if !self.write(document)? {
+            return Ok(false);
+        }
+        if let Some(((_, tables), dataplane)) = self.prepared.take().zip(self.dataplane.as_mut()) {
+            dataplane.activate_prepared(&document.policy, tables)?;
+            self.staging.activated();
+        }
+        Ok(true)
+    }
+
+    /// Gives the keyed limits of the active policy the shares that this host has now.
+    fn update_key_shares(&mut self, active: &PolicyDocument) -> Result<(), DataplaneError> {
         let Some(dataplane) = &mut self.dataplane else {
             return Ok(());
         };
-        dataplane.set_keeps_key_shares(keeps_key_shares(&self.state_file, &document.policy));
-        let lists = &mut self.state_file.lists;
-        lists.load_policy(&document.policy, |whole| {
-            dataplane.activate(whole, document.version)
-        })
+        dataplane.set_keeps_key_shares(keeps_key_shares(&self.state_file, &active.policy));
+        dataplane.update_key_shares(&active.policy)
     }
 
     /// Ends the span of a policy.
@@ -208,7 +262,7 @@ impl Host for LocalHost {
         let Some(active) = active else {
             return true;
         };
-        match self.load(active) {
+        match self.update_key_shares(active) {
             Ok(()) => {
                 info!(has_share, "changed this host's share for keyed limits");
                 true
@@ -229,29 +283,26 @@ impl Host for LocalHost {
             text,
             policy,
         } = next;
-        if self.dataplane.is_some() && !self.state_file.lists.are_known(policy) {
-            return Preparation::Postponed;
-        }
-        if let Err(error) = self.state_file.reserve_space(*version, text) {
+        // While the lists are built, this is called in each tick.
+        let is_repeated = self.awaited.take() == Some(*version);
+        if !is_repeated && let Err(error) = self.state_file.reserve_space(*version, text) {
             error!(%version, %error, "could not save the next policy; will retry");
             return Preparation::Postponed;
         }
-        self.prepared = None;
-        let active = self.dataplane.as_ref().map(Dataplane::active_policy);
-        let is_next = active.is_some_and(|active| *version > active);
-        let preparing = is_next.then(|| self.trace(*version).prepare());
-        let Some(dataplane) = &mut self.dataplane else {
+        let Some(active) = self.dataplane.as_ref().map(Dataplane::active_policy) else {
             return Preparation::Done;
         };
-        dataplane.set_keeps_key_shares(keeps_key_shares(&self.state_file, policy));
-        let lists = &mut self.state_file.lists;
-        let prepared = lists.load_policy(policy, |whole| dataplane.prepare(whole, *version));
+        let preparing = (*version > active && !is_repeated).then(|| self.trace(*version).prepare());
+        let written = self.write(next);
         drop(preparing);
-        match prepared {
-            Ok(prepared) => {
+        match written {
+            Ok(true) => {
                 info!(%version, limits = policy.limits.len(), "policy ready");
-                self.prepared = Some((next.clone(), prepared));
                 Preparation::Done
+            }
+            Ok(false) => {
+                self.awaited = Some(*version);
+                Preparation::Postponed
             }
             Err(error) => {
                 error!(%version, %error, "the next policy cannot be enforced here");
@@ -267,25 +318,19 @@ impl Host for LocalHost {
         } = document;
         let traced = self.trace.as_ref().filter(|(traced, _)| traced == version);
         let activating = traced.map(|(_, trace)| trace.activate());
-        // After a restore of ZooKeeper a version may have another text.
-        let is_this = |prepared: &PolicyDocument| {
-            prepared.version == *version && prepared.text == document.text
-        };
-        let prepared = self.prepared.take();
-        let activated = match prepared
-            .filter(|(prepared, _)| is_this(prepared))
-            .zip(self.dataplane.as_mut())
-        {
-            Some(((_, prepared), dataplane)) => dataplane.activate_prepared(policy, prepared),
-            None => self.load(document),
-        };
+        let activated = self.load(document);
         drop(activating);
+        if matches!(activated, Ok(false)) {
+            info!(%version, "the policy waits for its lists; keeping the previous one");
+            return false;
+        }
         self.end_trace(*version, activated.is_ok());
         if let Err(error) = activated {
             error!(%version, %error, "cannot enforce the policy here; keeping the previous one");
             return false;
         }
         info!(%version, limits = policy.limits.len(), "policy in force");
+        self.awaited.take_if(|awaited| awaited == version);
         self.rates.set_policy(policy);
         self.observation.set_policy(policy);
         if let Some(dataplane) = &self.dataplane {
@@ -348,7 +393,7 @@ impl Host for LocalHost {
             self.prepared = None;
         }
         if let Some(active) = active.filter(|_| has_ended).filter(has_kept_keys)
-            && let Err(error) = self.load(active)
+            && let Err(error) = self.update_key_shares(active)
         {
             error!(%error, "could not end this host's kept share of keyed limits");
         }

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod full_disk;
+mod lists;
 
 use std::{collections::BTreeMap, ffi::CString, io, path::Path, thread, time::Duration};
 
@@ -13,8 +14,10 @@ use weir_model::{
     message::{Commit, ProposalId, Propose, Timestamp},
     prefix::Prefix,
 };
+use weir_testkit::wait_until;
 
 use super::*;
+use crate::daemon::lists::listed_paths;
 
 const GROUP: &str = "test";
 const NODE: NodeId = NodeId::from_u128(7);
@@ -78,7 +81,13 @@ fn parsed(enforcement: &Enforcement, version: PolicyVersion, text: &str) -> Poli
 }
 
 fn activate(enforcement: &mut Enforcement, version: PolicyVersion, text: &str) {
-    enforcement.set_policy(parsed(enforcement, version, text));
+    let document = parsed(enforcement, version, text);
+    if listed_paths(&document.policy).next().is_some() {
+        wait_until("the lists are built", || {
+            enforcement.stage_policy(&document).unwrap()
+        });
+    }
+    enforcement.set_policy(document);
 }
 
 fn prepare(enforcement: &mut Enforcement, version: PolicyVersion, text: &str) {
@@ -436,6 +445,7 @@ fn a_limit_follows_its_list() {
         let begin = std::time::Instant::now();
         while !passes(&enforcement) {
             enforcement.retry_persisting();
+            enforcement.follow_lists();
             assert!(
                 begin.elapsed() < Duration::from_secs(20),
                 "the change was not applied"

@@ -7,6 +7,7 @@ use std::{
 
 use tracing::warn;
 use weir_language::{MAX_LIST_BYTES, prefix_list};
+use weir_loader::Edition;
 use weir_model::{LimitId, prefix::Prefix};
 use weir_system::{
     bounded, durable,
@@ -18,10 +19,10 @@ use weir_system::{
 const MAX_POSTPONED_CHECKS: u32 = 3;
 
 /// The prefixes of a list.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Content {
     /// Sorted, and none contains another.
-    pub(super) prefixes: Vec<Prefix>,
+    pub(super) prefixes: Edition,
     /// A hash of the prefixes; 0 for a list that was never read.
     pub(super) digest: u64,
 }
@@ -33,6 +34,8 @@ pub(super) struct CheckRequest {
     pub(super) follower: Follower,
     /// True if the file should be read even if it has not changed.
     pub(super) is_due: bool,
+    /// The content in force; `None` for a list that is not known yet.
+    pub(super) known: Option<Content>,
 }
 
 /// The result of a check.
@@ -40,7 +43,10 @@ pub(super) struct CheckRequest {
 pub(super) struct CheckResult {
     pub(super) path: String,
     pub(super) follower: Follower,
-    /// The new content or an error; `None` if there was no reason to read the file.
+    /// The content in force, or else the last good copy if there is one.
+    pub(super) kept: Option<Content>,
+    /// The file's content or an error; `None` if there was no reason to read the file. Unchanged prefixes are the
+    /// edition in `kept`.
     pub(super) read: Option<Result<Content, String>>,
 }
 
@@ -59,7 +65,13 @@ impl Content {
         let digest = prefixes.iter().fold(1, |digest, prefix| {
             LimitId::of_key(LimitId(digest), *prefix).0 ^ digest.rotate_left(16)
         });
+        let prefixes = prefixes.into();
         Self { prefixes, digest }
+    }
+
+    /// Reads the last good copy of a list.
+    pub(super) fn of_copy(copy: &Path) -> Option<Self> {
+        prefix_list(fs::read(copy).ok()?).ok().map(Self::new)
     }
 
     /// Writes a copy. Without one, the list would be lost if the file were missing at the next start.
@@ -86,10 +98,13 @@ impl CheckRequest {
             Wait::AtMostLooks(MAX_POSTPONED_CHECKS)
         };
         let has_changed = self.follower.take_change(stamp, wait);
-        let read = (has_changed || self.is_due).then(|| read(&self.path, &self.copy));
+        let kept = self.known.or_else(|| Content::of_copy(&self.copy));
+        let read =
+            (has_changed || self.is_due).then(|| read(&self.path, &self.copy, kept.as_ref()));
         CheckResult {
             path: self.path,
             follower: self.follower,
+            kept,
             read,
         }
     }
@@ -107,12 +122,15 @@ pub(crate) fn read_list(path: &str) -> Result<Vec<u8>, String> {
     read().map_err(|error| error.to_string())
 }
 
-/// Reads a list, and writes a copy that becomes the valid one once the kernel has accepted it.
-pub(super) fn read(path: &str, copy: &Path) -> Result<Content, String> {
+/// Reads a list. Unless it equals `kept`, writes a copy that becomes the valid one once the kernel has accepted it.
+fn read(path: &str, copy: &Path, kept: Option<&Content>) -> Result<Content, String> {
     let prefixes = prefix_list(read_list(path)?).map_err(|problems| {
         let lines: Vec<String> = problems.iter().map(ToString::to_string).collect();
         lines.join("\n")
     })?;
+    if let Some(kept) = kept.filter(|kept| kept.digest != 0 && *kept.prefixes == *prefixes) {
+        return Ok(kept.clone());
+    }
     let content = Content::new(prefixes);
     if let Err(error) = content.write(path, &next(copy)) {
         warn!(path, %error, "could not write a copy of this list");
