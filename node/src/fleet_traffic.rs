@@ -73,6 +73,8 @@ pub struct FleetTraffic {
     servers: Vec<String>,
     /// False if the entries have no addresses, as beside the `management` of a node file.
     is_exempt: bool,
+    /// True while they have addresses in any case, since a trial has cut the fleet off.
+    is_needed: bool,
     hosts: watch::Sender<Hosts>,
     /// The entries in the kernel; `None` if they are unknown.
     written: Option<Vec<PeerEntry>>,
@@ -104,6 +106,7 @@ impl FleetTraffic {
                 .map(host_of)
                 .collect(),
             is_exempt: config.has_default_management,
+            is_needed: false,
             hosts: watch::Sender::new(saved.unwrap_or_else(|| Hosts {
                 version: VERSION,
                 fleet: config.fleet.clone(),
@@ -131,7 +134,7 @@ impl FleetTraffic {
         let hosts = self.hosts.borrow();
         let entry = |ports, addresses: BTreeSet<IpAddr>| PeerEntry {
             ports,
-            addresses: if self.is_exempt {
+            addresses: if self.is_exempt || self.is_needed {
                 addresses
             } else {
                 BTreeSet::new()
@@ -173,6 +176,11 @@ impl FleetTraffic {
             );
             std::mem::replace(&mut hosts.members, known) != hosts.members
         });
+    }
+
+    /// Sets whether the traffic passes also beside the `management` of a node file, from the next write on.
+    pub const fn set_needed(&mut self, is_needed: bool) {
+        self.is_needed = is_needed;
     }
 
     /// Writes the addresses to the kernel if they have changed, or if the last attempt has failed.

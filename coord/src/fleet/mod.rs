@@ -21,6 +21,7 @@ use weir_coord_core::{
     partitions::StrictSince,
     record::{MemberRecord, TermRecord},
     timing::Timing,
+    trial::Trial,
 };
 use weir_model::{
     FleetId, Nanos, NodeId, Policy, PolicyDocument, PolicyVersion, Term,
@@ -51,6 +52,8 @@ pub enum Notice {
         /// A sentence that names them, with the remedy.
         problem: String,
     },
+    /// A policy that follows is on trial.
+    TrialAhead(Trial),
     /// A policy is active.
     Policy {
         /// Its version.
@@ -369,6 +372,7 @@ impl Fleet {
                 self.zookeeper.remember(version, &document);
                 return Some(Notice::NextPolicy { version, document });
             }
+            Event::TrialAhead(trial) => return Some(Notice::TrialAhead(trial)),
             Event::Trial(trial) => member.set_trial(trial, now),
             Event::Standing => member.set_queue_position(QueuePosition::Lowest, now),
             Event::NotStanding { after } => {

@@ -77,6 +77,9 @@ pub enum Event {
         /// Its text.
         document: String,
     },
+    /// The trial of a document, before the event with that document. The document may cut this host off before
+    /// [`Event::Trial`] can arrive. Kind: trial ahead.
+    TrialAhead(Trial),
     /// The change on trial, if there is one. Kind: trial.
     Trial(Option<Trial>),
     /// This node's candidacy has become the lowest. Kind: standing.
@@ -259,6 +262,7 @@ impl Event {
             Self::Policy { .. } => Kind::Policy,
             Self::PolicyRecord(_) => Kind::PolicyRecord,
             Self::NextPolicy { .. } => Kind::NextPolicy,
+            Self::TrialAhead(_) => Kind::TrialAhead,
             Self::Trial(_) => Kind::Trial,
             Self::Standing | Self::NotStanding { .. } => Kind::Standing,
             Self::Distant => Kind::Distance,
@@ -285,6 +289,7 @@ pub(super) enum Kind {
     Policy,
     PolicyRecord,
     NextPolicy,
+    TrialAhead,
     Trial,
     Standing,
     Distance,

@@ -7,8 +7,9 @@ use std::{collections::BTreeMap, convert::Infallible};
 
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
-use weir_coord_core::record::{
-    LiveNode, LiveRecord, MemberRecord, PolicyRecord, Roster, TermRecord,
+use weir_coord_core::{
+    record::{LiveNode, LiveRecord, MemberRecord, PolicyRecord, Roster, TermRecord},
+    trial::Trial,
 };
 use weir_model::{Incarnation, NodeId, PolicyVersion};
 use zookeeper_client::{Error, OneshotWatcher, Stat};
@@ -219,6 +220,9 @@ pub(super) async fn policy(mut session: Session, last: &mut PolicyVersion) -> In
             }
         };
         retries.succeeded(&session);
+        if let Some(trial) = found.trial {
+            session.outbox.publish(Event::TrialAhead(trial));
+        }
         if let Some((version, document)) = found.in_force {
             *last = version;
             session.outbox.publish(Event::Policy { version, document });
@@ -243,6 +247,8 @@ struct NewDocuments {
     record: Option<PolicyRecord>,
     in_force: Option<(PolicyVersion, String)>,
     next: Option<(PolicyVersion, String)>,
+    /// The trial of one of them.
+    trial: Option<Trial>,
 }
 
 async fn policy_once(
@@ -271,10 +277,22 @@ async fn policy_once(
     }
     if version > last {
         found.in_force = document(session, version).await?;
+        found.trial = match client.get_data(path::POLICY_TRIAL).await {
+            // The mirror of that znode logs a malformed one.
+            Ok((data, _)) => parse(&data).ok(),
+            Err(Error::NoNode) => None,
+            Err(error) => return Err(error),
+        };
     }
     let is_new = |next: &Next| next.version > version.max(last).max(last_next);
     if let Some(next) = in_force.next.filter(is_new) {
         found.next = document(session, next.version).await?;
+        let ahead = next.confirm_within_ms.map(|left_ms| Trial {
+            version: next.version,
+            fallback: version,
+            left_ms,
+        });
+        found.trial = ahead.or(found.trial);
     }
     Ok((found, watcher))
 }

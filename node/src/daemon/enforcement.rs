@@ -17,6 +17,7 @@ use weir_coord_core::{
     host::{Host, HostConfig, HostLimits},
     member::{HostUpdate, Memory},
     pace::Pace,
+    trial::Trial,
 };
 use weir_language::Scope;
 use weir_loader::Dataplane;
@@ -299,6 +300,16 @@ impl Enforcement {
             error!(%error, "could not save the state of the trial");
         }
         saved
+    }
+
+    /// Returns the saved trial of the fleet.
+    pub const fn saved_fleet_trial(&self) -> Option<Trial> {
+        self.host.state_file.fleet_trial()
+    }
+
+    /// Saves the trial of the fleet, if it has changed.
+    pub fn save_fleet_trial(&mut self, trial: Option<Trial>) {
+        self.host.state_file.set_fleet_trial(trial);
     }
 
     /// Processes the packet samples since the last tick, and retries a failed change of the unleased share.

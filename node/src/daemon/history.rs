@@ -49,6 +49,9 @@ impl Daemon {
         let Some((zookeeper, reply_to)) = self.require_leader(reply_to) else {
             return;
         };
+        if let Err(status) = self.check_time_left() {
+            return drop(reply_to.send(Reply::Refused(status)));
+        }
         tokio::spawn(async move {
             let version = request.version.map(PolicyVersion);
             let by = request.author.and_then(author::from_proto);

@@ -7,6 +7,7 @@ mod arms;
 mod bans;
 mod clock;
 mod coordination;
+mod deadline;
 mod enforcement;
 
 mod experiments;
@@ -79,6 +80,7 @@ use crate::{
 use alone::LocalChange;
 use bans::BanWriter;
 use clock::{CLOCK_CHECK_PERIOD, HostClock};
+use deadline::TrialWatch;
 use health::OwnHealth;
 use membership::RosterChange;
 use metrics::{Snapshot, TickTimes};
@@ -114,6 +116,8 @@ pub struct Daemon {
     local_trial: Option<Countdown>,
     /// The change on a host alone that waits for its lists.
     local_change: Option<LocalChange>,
+    /// The trial in a fleet, by this host's own countdown.
+    trial_watch: TrialWatch,
     /// The time of the latest check of the interfaces.
     last_maintenance: Instant,
     ticks: TickTimes,
@@ -191,6 +195,7 @@ impl Daemon {
         let ticks = TickTimes::default();
         let mut daemon = Self {
             bans: BanWriter::new(bans, enforcement.dataplane_mut()),
+            trial_watch: TrialWatch::new(enforcement.saved_fleet_trial()),
             health: OwnHealth::new(&node_info.address),
             belonging: None,
             exclusion: None,
@@ -244,6 +249,7 @@ impl Daemon {
             && let Some(dataplane) = self.enforcement.dataplane_mut()
         {
             traffic.follow_members(fleet.members(), fleet.live());
+            traffic.set_needed(self.trial_watch.is_open());
             traffic.write(dataplane);
         }
     }
@@ -386,7 +392,10 @@ impl Daemon {
                     self.attachments.check()?;
                 }
             }
-            DaemonEvent::ZooKeeper(event) => {
+            DaemonEvent::ZooKeeper(mut event) => {
+                if let Event::Trial(Some(trial)) = &mut event {
+                    *trial = self.trial_watch.shorten(*trial, now);
+                }
                 if matches!(&event, Event::PolicyRecord(record) if record.version == PolicyVersion(0))
                 {
                     self.protect_from_bans(None);
@@ -478,6 +487,7 @@ impl Daemon {
         }
         self.poll_trial(self.clock.steady());
         self.poll_local_change();
+        self.watch_trial();
         self.enforcement.follow_lists();
         if let Some((experiments, fleet)) = self.experiments.as_mut().zip(self.coordination.fleet())
         {
@@ -559,6 +569,7 @@ impl Daemon {
             }
             Notice::Stranger => self.exclusion = Some(End::Stranger),
             Notice::OldMembers { problem } => self.exclusion = Some(End::OldMembers(problem)),
+            Notice::TrialAhead(trial) => self.announce_trial(trial),
             Notice::Policy { version, document } => {
                 info!(%version, "the fleet has activated another policy");
                 if let Some(active) = self.enforcement.parse(version, &document) {
@@ -622,6 +633,7 @@ impl Daemon {
             DaemonRequest::Status(reply_to) => {
                 let belonging = self.belonging.as_ref();
                 let requests = belonging.map(|belonging| belonging.requests.latest_version());
+                let overdue = self.trial_watch.problem(&self.node_info.name);
                 let status = v1::StatusReply {
                     requests_version: requests.map(|(version, _)| version),
                     has_unreadable_requests: requests
@@ -635,7 +647,9 @@ impl Daemon {
                     interface_problems: self.attachments.problems(),
                     rejected_files: health::rejected_files(),
                     old_programs: self.old_programs().unwrap_or_default(),
-                    revision_problems: self.slot_problems(),
+                    revision_problems: Vec::from_iter(
+                        overdue.into_iter().chain(self.slot_problems()),
+                    ),
                     ..self.view().status()
                 };
                 let _ = reply_to.send(self.with_leader(status));

@@ -76,6 +76,9 @@ struct PersistentState {
     /// The trial on a host alone.
     #[serde(default)]
     trial: Option<LocalTrial>,
+    /// The latest trial in a fleet, until this host knows its result.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    fleet_trial: Option<Trial>,
     /// True if the kernel may hold whole limits, as on a host alone.
     #[serde(default)]
     was_alone: bool,
@@ -178,6 +181,7 @@ impl StateFile {
                 term: Term(0),
                 memory: None,
                 trial: None,
+                fleet_trial: None,
                 was_alone,
                 members: 0,
             });
@@ -394,6 +398,19 @@ impl StateFile {
     /// The error of the file system. The saved state is unchanged then.
     pub fn set_trial(&mut self, trial: Option<LocalTrial>) -> io::Result<()> {
         self.change(|state| state.trial = trial)
+    }
+
+    /// Returns the saved trial of the fleet.
+    pub const fn fleet_trial(&self) -> Option<Trial> {
+        self.state.fleet_trial
+    }
+
+    /// Saves the trial of the fleet, if it has changed.
+    pub fn set_fleet_trial(&mut self, trial: Option<Trial>) {
+        if self.state.fleet_trial != trial {
+            self.state.fleet_trial = trial;
+            self.save();
+        }
     }
 
     /// Saves changes that could not be saved before.
