@@ -4,6 +4,7 @@
 
 mod alone;
 mod bans;
+mod changes;
 mod console;
 mod console_browser;
 mod console_support;
