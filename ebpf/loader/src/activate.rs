@@ -100,7 +100,7 @@ impl Dataplane {
         check_slots(policy, self.maps.slots())?;
         let (recipe, _) = Recipe::of(policy, lists)?;
         let side = self.unused_side();
-        self.maps.prefixes.stage(side, recipe.into())
+        self.prefixes.stage(side, recipe.into())
     }
 
     /// Like [`Self::stage_prefixes`], with the lists of the active policy. Call it after an activation, so that the next
@@ -111,7 +111,7 @@ impl Dataplane {
     /// If a map cannot be written; the active policy is not affected.
     pub fn mirror_prefixes(&mut self) -> Result<bool, DataplaneError> {
         let side = self.unused_side();
-        self.maps.prefixes.mirror(side)
+        self.prefixes.mirror(side)
     }
 
     /// Like [`Self::prepare`], with the prefixes of lists. It may take seconds unless [`Self::stage_prefixes`] has just
@@ -132,7 +132,7 @@ impl Dataplane {
             rule.source_set = source_set;
         }
         let side = self.unused_side();
-        let prefixes = self.maps.prefixes.write(side, recipe.into())?;
+        let prefixes = self.prefixes.write(side, recipe.into())?;
         let buckets = self.create_buckets(&tables)?;
         self.clear(side)?;
         self.write(side, &tables, &prefixes.destinations, &buckets)?;
@@ -213,7 +213,7 @@ impl Dataplane {
         sys::wait_for_packets();
         // The policy is active. If the previous one cannot be cleared now, the next preparation does it.
         let side = self.unused_side();
-        if let Err(error) = self.maps.prefixes.release(side).and(self.clear(side)) {
+        if let Err(error) = self.prefixes.release(side).and(self.clear(side)) {
             warn!(%error, "could not clear the previous policy's entries");
         }
         if let Err(error) = self.drop_inactive_hot_keys() {

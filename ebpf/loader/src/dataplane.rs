@@ -19,6 +19,7 @@ use crate::{
     maps::{self, Maps},
     options::LoadOptions,
     pins::PinGroup,
+    prefix_sides::PrefixSides,
     programs::Programs,
     slots::{Bucket, Slots},
     splits::{SplitCounts, Splits},
@@ -34,6 +35,7 @@ const TC_PASS: u32 = u32::MAX;
 /// for each group.
 pub struct Dataplane {
     pub(crate) maps: Maps,
+    pub(crate) prefixes: PrefixSides,
     pub(crate) slots: Slots,
     pub(crate) hot: HotKeys,
     pub(crate) splits: Splits,
@@ -89,6 +91,7 @@ impl Dataplane {
             maintenance: Maintenance::default(),
             key_seed: key_seed.map_err(map_error(weir_abi::maps::KEY_SEED))?,
             used: [None, None],
+            prefixes: PrefixSides::new(maps.prefixes.clone()),
             slots: Slots::default(),
             hot: HotKeys::default(),
             splits: Splits::default(),
@@ -363,7 +366,8 @@ impl Dataplane {
     #[doc(hidden)]
     pub fn refuse_sources(&mut self, pins: &std::path::Path) {
         let sources = Maps::open_sources(|name| maps::open(&pins.join(name), true));
-        (self.maps.prefixes).set_sources(sources.expect("maps that are pinned"));
+        let mut prefixes = self.maps.prefixes.lock().expect("no write has panicked");
+        prefixes.sources = sources.expect("maps that are pinned");
     }
 
     pub(crate) fn clock(&self) -> Result<Nanos, DataplaneError> {

@@ -1,6 +1,10 @@
 //! The maps with their types. They are used through open descriptors, without privileges.
 
-use std::{os::fd::AsFd as _, path::Path};
+use std::{
+    os::fd::AsFd as _,
+    path::Path,
+    sync::{Arc, Mutex},
+};
 
 use aya::maps::{Array, HashMap, Map, MapData, PerCpuArray, RingBuf};
 use weir_abi::{
@@ -13,7 +17,6 @@ use crate::{
     batch::Batch,
     error::{LoadError, file_error, refused},
     index::IndexMap,
-    prefix_sides::{PrefixMaps, PrefixSides},
     raw::{MappedWords, WordMap},
     sys,
     tries::Tries,
@@ -44,8 +47,16 @@ pub(crate) struct Maps {
     pub(crate) splits: Array<MapData, Raw<Split>>,
     pub(crate) group_counters: Batch<GroupCounters>,
     pub(crate) units: MappedWords,
-    pub(crate) prefixes: PrefixSides,
+    /// Shared with the thread that writes lists.
+    pub(crate) prefixes: Arc<Mutex<PrefixMaps>>,
     pub(crate) bans: BanMaps,
+}
+
+/// The maps with the addresses of policies.
+pub(crate) struct PrefixMaps {
+    pub(crate) destinations: Tries<u32>,
+    pub(crate) sources: Tries<[u32; 2]>,
+    pub(crate) index: IndexMap,
 }
 
 impl Maps {
@@ -67,7 +78,7 @@ impl Maps {
             words.map_err(|source| refused(name, source))
         };
         let index = IndexMap::new(mapped(maps::INDEX)?);
-        let prefixes = PrefixSides::new(PrefixMaps {
+        let prefixes = Mutex::new(PrefixMaps {
             destinations: Tries::new([maps::DESTINATIONS4, maps::DESTINATIONS6], open)?,
             sources: Self::open_sources(open)?,
             index: index.clone(),
@@ -96,7 +107,7 @@ impl Maps {
                 &path(maps::MORE_GROUP_COUNTERS),
             )?,
             units: mapped(maps::UNITS)?,
-            prefixes,
+            prefixes: Arc::new(prefixes),
         })
     }
 

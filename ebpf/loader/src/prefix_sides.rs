@@ -13,17 +13,9 @@ use tracing::warn;
 
 use crate::{
     error::DataplaneError,
-    index::IndexMap,
+    maps::PrefixMaps,
     prefixes::{Prefixes, Recipe},
-    tries::Tries,
 };
-
-/// The maps with the addresses of policies.
-pub(crate) struct PrefixMaps {
-    pub(crate) destinations: Tries<u32>,
-    pub(crate) sources: Tries<[u32; 2]>,
-    pub(crate) index: IndexMap,
-}
 
 /// The content of a side after a write, if it is known, and the result of that write.
 type Outcome = (Option<Prefixes>, Result<(), DataplaneError>);
@@ -46,9 +38,9 @@ pub(crate) struct PrefixSides {
 }
 
 impl PrefixSides {
-    pub(crate) fn new(maps: PrefixMaps) -> Self {
+    pub(crate) const fn new(maps: Arc<Mutex<PrefixMaps>>) -> Self {
         Self {
-            maps: Arc::new(Mutex::new(maps)),
+            maps,
             content: [None, None],
             job: None,
             has_had_lists: false,
@@ -109,11 +101,6 @@ impl PrefixSides {
             return Ok(());
         }
         self.write(side, empty).map(drop)
-    }
-
-    /// Replaces the tries of sources.
-    pub(crate) fn set_sources(&self, sources: Tries<[u32; 2]>) {
-        (self.maps.lock().unwrap_or_else(PoisonError::into_inner)).sources = sources;
     }
 
     fn is_long(&self, side: u32, recipe: &Recipe) -> bool {
