@@ -52,6 +52,7 @@ name  = "dns"
 proto = "udp"
 ports = [{LIMITED_PORT}]
 rate  = "{} packets/s"
+promise = "strict"
 scope = "world"
 "#,
         PACKETS.rate
