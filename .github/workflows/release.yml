@@ -43,7 +43,7 @@ jobs:
       - name: Build the images
         run: |
           version=$(sed -n 's/^version = "\(.*\)"$/\1/p' Cargo.toml)
-          for image in "node=weir:$version" "ratelimit=weir-ratelimit:$version" zookeeper=weir-zookeeper:3.8; do
+          for image in "node=weir:$version" "ratelimit=weir-ratelimit:$version" zookeeper=weir-zookeeper:3.9; do
             name=ghcr.io/${GITHUB_REPOSITORY_OWNER,,}/${image#*=}
             docker build --file deploy/container/Dockerfile --target "${image%=*}" --tag "$name" \
               --build-arg "WEIR_COMMIT=$GITHUB_SHA" \

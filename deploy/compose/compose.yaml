@@ -39,7 +39,7 @@ x-weir: &weir
 x-zookeeper: &zookeeper
   <<: *service
   cpu_shares: *fleet-weight
-  image: weir-zookeeper:3.8
+  image: weir-zookeeper:3.9
   # The volumes of earlier images belong to root.
   user: "0:0"
   depends_on: [zookeeper1]

@@ -10,10 +10,12 @@ ARG DEBIAN=debian:bookworm-slim
 ARG RUST=rust:1.95.0-bookworm
 
 FROM ${DEBIAN} AS zookeeper
-# Not the package `zookeeper`: it brings a desktop's Java along, and only scripts besides.
-ARG PACKAGES="default-jre-headless libzookeeper-java"
+# Java and the libraries of the server. ZooKeeper itself comes from a later Debian; the script says why.
+ARG PACKAGES="default-jre-headless libcommons-cli-java libcommons-io-java libdropwizard-metrics-java libjackson2-databind-java libjetty9-java libnetty-java libslf4j-java libsnappy-java"
+COPY deploy/container/zookeeper-jars.sh /usr/local/lib/
 RUN apt-get update \
  && apt-get install -y --no-install-recommends $PACKAGES \
+ && { [ -e /usr/share/java/zookeeper.jar ] || bash /usr/local/lib/zookeeper-jars.sh /usr/share/java; } \
  && rm -rf /var/lib/apt/lists/* \
  && install -d -m 0770 -o 997 -g 0 /var/lib/zookeeper
 LABEL org.opencontainers.image.title="ZooKeeper for Weir" \
@@ -23,8 +25,8 @@ USER 997:997
 EXPOSE 2181 2888 3888
 HEALTHCHECK --interval=3s --timeout=5s --start-period=3m \
   CMD ["bash", "-ec", "exec 3<>/dev/tcp/127.0.0.1/2181; printf srvr >&3; grep -q ^Mode: <&3"]
-# NIOServerCnxn would log every health check.
-ENTRYPOINT ["java", "-XX:+UseSerialGC", "-Dzookeeper.jmx.log4j.disable=true", \
+# NIOServerCnxn would log every health check. FIPS mode would refuse nodes that log in with SASL.
+ENTRYPOINT ["java", "-XX:+UseSerialGC", "-Dzookeeper.jmx.log4j.disable=true", "-Dzookeeper.fips-mode=false", \
             "-Dorg.slf4j.simpleLogger.log.org.apache.zookeeper.server.NIOServerCnxn=warn", \
             "-cp", "/usr/share/java/zookeeper.jar:/usr/share/java/slf4j-simple.jar", \
             "org.apache.zookeeper.server.quorum.QuorumPeerMain"]

@@ -16,7 +16,7 @@ binaries=
 programs=(weir-node weir-gate weir ratelimit)
 crates=(-p weir-node -p weir-gate -p weir)
 # Images, by their stages in the Dockerfile.
-declare -A images=([zookeeper]=weir-zookeeper:3.8 [prometheus]=weir-prometheus:2.42 [ratelimit]=weir-ratelimit:0.8.0 [node]=weir:0.8.0)
+declare -A images=([zookeeper]=weir-zookeeper:3.9 [prometheus]=weir-prometheus:2.42 [ratelimit]=weir-ratelimit:0.8.0 [node]=weir:0.8.0)
 
 usage() {
     sed -n '2,/^$/s/^# \{0,1\}//p' "${BASH_SOURCE[0]}"
@@ -42,7 +42,7 @@ packages() {
 
 # Prints the name of the image with the packages of the stage $1. On it, the stage's apt-get needs no network.
 base() {
-    echo "weir-base:$1-$(packages "$1" | cat - "$here/debian-tree.sh" | sha256sum | cut -c 1-12)"
+    echo "weir-base:$1-$(packages "$1" | cat - "$here"/{debian-tree,zookeeper-jars}.sh | sha256sum | cut -c 1-12)"
 }
 
 has_base() {
@@ -54,6 +54,7 @@ make_image() {
     if ! has_base "$stage"; then
         cp -a "$scratch/minimal" "$scratch/$stage"
         packages "$stage" | xargs "$here/debian-tree.sh" "$scratch/$stage"
+        [[ $stage != zookeeper ]] || "$here/zookeeper-jars.sh" "$scratch/$stage/usr/share/java"
         tar -C "$scratch/$stage" --numeric-owner --exclude='./dev/*' -c . | docker import - "$(base "$stage")"
     fi
     { echo "FROM $(base "$stage")"; instructions "$stage" | sed 's/ --from=builder / /'; } |
@@ -93,7 +94,7 @@ done
 scratch=$(mktemp -d "${TMPDIR:-/tmp}/weir-images.XXXXXX")
 trap 'wait; rm -rf --one-file-system "$scratch"' EXIT
 install -D --strip -t "$scratch/context/programs" "${programs[@]/#/$binaries/}"
-install -D -t "$scratch/context/deploy/container" "$here/weir-health" "$here/ratelimit-entry"
+install -D -t "$scratch/context/deploy/container" "$here"/{weir-health,ratelimit-entry,zookeeper-jars.sh}
 
 for stage in "${!images[@]}"; do
     if ! has_base "$stage" && [[ ! -d $scratch/minimal ]]; then

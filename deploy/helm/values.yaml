@@ -145,7 +145,7 @@ zookeeper:
   existingSecret: ""
   image:
     repository: weir-zookeeper
-    tag: "3.8"
+    tag: "3.9"
   # Without volumes, a new pod copies its data from the other two. Choose before you install, since it cannot be changed.
   persistence:
     enabled: false

@@ -108,7 +108,7 @@ spec:
       securityContext: { fsGroup: 997 }
       initContainers:
         - name: identity
-          image: weir-zookeeper:3.8
+          image: weir-zookeeper:3.9
           imagePullPolicy: IfNotPresent
           command: [bash, -c, "expr ${HOSTNAME##*-} + 1 > /var/lib/zookeeper/myid"]
           securityContext:
@@ -123,7 +123,7 @@ spec:
             - { name: data, mountPath: /var/lib/zookeeper }
       containers:
         - name: zookeeper
-          image: weir-zookeeper:3.8
+          image: weir-zookeeper:3.9
           imagePullPolicy: IfNotPresent
           env:
             # A pod that is replaced gets another address, so the server repeats lookups and elections soon.

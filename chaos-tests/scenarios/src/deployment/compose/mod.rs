@@ -72,6 +72,11 @@ fn play(sandbox: &Sandbox, terminal: &mut Terminal, findings: &mut Vec<Finding>)
         MANUAL.follow("Other failures", terminal)?;
         terminal.until("curl -sS 198.19.53.23:8080/api", "admitted")?;
         terminal.until("docker compose logs zookeeper2", "org.apache.zookeeper")?;
+        // Debian 12's own release can stop committing for good.
+        terminal.until(
+            "(exec 3<>/dev/tcp/198.19.53.12/2181; printf srvr >&3; cat <&3)",
+            "Zookeeper version: 3.9.",
+        )?;
         terminal.until(
             "! docker ps --filter health=starting --filter health=unhealthy | grep weir",
             "",

@@ -2,7 +2,7 @@
 
 echo 0 >~/join-tools
 cd -P ~/checkout
-images=(zookeeper=weir-zookeeper:3.8 prometheus=weir-prometheus:2.42 ratelimit=weir-ratelimit:0.8.0 node=weir:0.8.0)
+images=(zookeeper=weir-zookeeper:3.9 prometheus=weir-prometheus:2.42 ratelimit=weir-ratelimit:0.8.0 node=weir:0.8.0)
 
 # Runs the manual's `docker compose` with Compose 1.29, whose `exec` needs -T without a terminal.
 docker() {

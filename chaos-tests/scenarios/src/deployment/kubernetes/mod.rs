@@ -53,7 +53,7 @@ pub(crate) fn test(options: &KubernetesTest, findings: &mut Vec<Finding>) -> Res
         terminal.run_all(&[
             "docker tag weir:0.8.0 weir:next",
             "docker tag weir-ratelimit:0.8.0 weir-ratelimit:next",
-            "load_images weir:0.8.0 weir-ratelimit:0.8.0 weir{,-ratelimit}:next weir-zookeeper:3.8",
+            "load_images weir:0.8.0 weir-ratelimit:0.8.0 weir{,-ratelimit}:next weir-zookeeper:3.9",
         ])
     })?;
     let service = Service::at(sandbox.network(), ROUTER)?;
