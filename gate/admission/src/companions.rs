@@ -39,18 +39,30 @@ pub(crate) async fn admit(
         all.extend(has_large_reserve(item, charge).then(|| mark(charge)));
     }
     let buckets: PerLimit<_> = blocks.iter().map(|(_, block)| block.bucket).collect();
-    // The blocks are read first. Otherwise the refusal of a later request could block one that was within the limit.
-    let (reads, mut counted) = join(
-        counting.charge_all(&buckets, timeout),
-        counting.admit_with_minimums(&mut all, &holders, enforced, timeout),
-    )
-    .await;
-    charges.copy_from_slice(&all[..charges.len()]);
-    for ((index, block), read) in blocks.into_iter().zip(reads) {
-        let own = counted.outcomes()[index];
-        if let Some(refusal) = Block::refusal(charges[index], own, read) {
-            counted.overrule(index, refusal);
-        } else if !items[index].is_shared {
+    let attempt = || async {
+        let mut all = all.clone();
+        // The blocks are read first. Otherwise the refusal of a later request could block one that was within the limit.
+        let (reads, mut counted) = join(
+            counting.charge_all(&buckets, timeout),
+            counting.admit_with_minimums(&mut all, &holders, enforced, timeout),
+        )
+        .await;
+        for (&(index, _), read) in blocks.iter().zip(reads) {
+            if let Some(refusal) = Block::refusal(all[index], counted.outcomes()[index], read) {
+                counted.overrule(index, refusal);
+            }
+        }
+        counted
+    };
+    let mut counted = match requester.pipeline() {
+        Some(pipeline) => Box::pin(pipeline.admit(charges, attempt)).await,
+        None => attempt().await,
+    };
+    for (index, charge) in charges.iter_mut().enumerate() {
+        charge.is_within_minimum = counted.charge(index).is_within_minimum;
+    }
+    for (index, block) in blocks {
+        if !counted.is_overruled(index) && !items[index].is_shared {
             start_block(block, &mut counted, index, charges[index], timeout).await;
             block
                 .final_hits

@@ -2,6 +2,10 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use futures::{
+    FutureExt as _,
+    future::{BoxFuture, join_all},
+};
 use http::{HeaderMap, StatusCode};
 use weir_model::{requests::LimitHeaders, usage::Sums};
 
@@ -29,6 +33,8 @@ pub(crate) struct Held {
     pub(crate) limit_headers: LimitHeaders,
     pub(crate) address_step: Option<Box<Step>>,
     pub(crate) customer_step: Option<Box<Step>>,
+    /// The customer step after its refund, which its owners may not have received yet.
+    refunded_step: Option<Box<Step>>,
     pub(crate) billing: Billing,
 }
 
@@ -143,6 +149,22 @@ impl Pass {
         }
     }
 
+    /// Returns true if [`Self::release`] has work to do.
+    #[inline]
+    #[must_use]
+    pub fn needs_release(&self) -> bool {
+        self.0.as_ref().is_some_and(|held| {
+            let mut steps = held.steps().chain(held.refunded_step.as_deref());
+            steps.any(|step| step.counted.needs_release())
+        })
+    }
+
+    /// Frees the slots of `concurrent`. If it returns a wait for other gates, the client must not see the end of its
+    /// answer before that has ended.
+    pub fn release(&mut self) -> Option<BoxFuture<'static, ()>> {
+        self.0.as_mut()?.release(None)
+    }
+
     /// Charges an answer that was cut off, and returns the highest cost for each source that a limit has read.
     pub fn close(&mut self) -> BTreeMap<String, u32> {
         let mut costs = BTreeMap::new();
@@ -195,11 +217,16 @@ impl Pass {
 }
 
 impl Held {
-    /// Completes a refusal with the client and the state of the limits, those of `refusing` included.
-    pub(crate) fn refuse(&mut self, mut refusal: Refusal, refusing: Option<&Step>) -> Refusal {
+    /// Completes a refusal with the client and the state of the limits, those of `refusing` included. Returns it
+    /// once the request holds no slot.
+    pub(crate) async fn refuse(
+        &mut self,
+        mut refusal: Refusal,
+        refusing: Option<&mut Step>,
+    ) -> Refusal {
         self.steps_mut()
             .for_each(|step| step.refund_uncounted(Some(refusal.status)));
-        let steps = || self.steps().chain(refusing);
+        let steps = || self.steps().chain(refusing.as_deref());
         if self.limit_headers.has_standard {
             refusal.headers.extend(standing::standard_headers(
                 steps().flat_map(Step::standings),
@@ -214,12 +241,30 @@ impl Held {
         refusal.identity = refusal.identity.or(self.identity.take());
         refusal.is_anonymous = self.is_anonymous;
         self.refund();
+        if let Some(confirmation) = self.release(refusing) {
+            confirmation.await;
+        }
         refusal
+    }
+
+    fn release(&mut self, refusing: Option<&mut Step>) -> Option<BoxFuture<'static, ()>> {
+        let own = [
+            &mut self.address_step,
+            &mut self.customer_step,
+            &mut self.refunded_step,
+        ];
+        let steps = own.into_iter().filter_map(|step| step.as_deref_mut());
+        let confirmations = Vec::from_iter(
+            steps
+                .chain(refusing)
+                .filter_map(|step| step.counted.release()),
+        );
+        (!confirmations.is_empty()).then(|| join_all(confirmations).map(drop).boxed())
     }
 
     fn refund(&mut self) {
         if let Some(step) = self.customer_step.take() {
-            step.refund();
+            self.refunded_step.insert(step).refund();
         }
         self.steps_mut().for_each(Step::refund_reserves);
     }

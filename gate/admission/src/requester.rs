@@ -1,11 +1,16 @@
 //! The view that counters have of a request or of an application's call.
 
-use weir_counting::Counting;
+use weir_counting::{Counting, Pipeline};
 use weir_model::{prefix::Prefix, requests::RequestLimit};
 
 /// A request or a call, as far as it selects counters.
 pub(crate) trait Requester {
     fn counting(&self) -> &Counting;
+
+    /// Returns the calls of its connection that are decided at the same time, if there can be any.
+    fn pipeline(&self) -> Option<&Pipeline> {
+        None
+    }
 
     /// Returns the key of its own counter.
     fn key(&self, limit: &RequestLimit) -> String;

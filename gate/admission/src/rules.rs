@@ -279,27 +279,27 @@ impl Rules {
                 if arrival.is_direct {
                     step.record_offence(admission, &subject);
                 }
-                return Err(held.refuse(refusal, Some(&step)));
+                return Err(held.refuse(refusal, Some(&mut step)).await);
             }
             held.address_step = Some(step);
         }
 
-        route
-            .check_address(client)
-            .map_err(|refusal| held.refuse(refusal, None))?;
+        if let Err(refusal) = route.check_address(client) {
+            return Err(held.refuse(refusal, None).await);
+        }
         match route
             .access
             .check(admission, &head.headers, &head.uri)
             .await
         {
             Ok(identity) => held.identity = identity,
-            Err(denial) => return Err(held.refuse(route.access.refusal(&denial), None)),
+            Err(denial) => return Err(held.refuse(route.access.refusal(&denial), None).await),
         }
         held.is_anonymous = held.identity.is_none() && route.access.admits_anonymous;
         let overrides = self.apply_overrides(&mut held.identity);
         subject.terms = overrides.terms();
         if subject.terms.is_suspended() {
-            return Err(held.refuse(Refusal::SUSPENDED, None));
+            return Err(held.refuse(Refusal::SUSPENDED, None).await);
         }
         subject.identity = held.identity.as_deref();
         subject.plan = plan(subject.identity, held.is_anonymous);
@@ -318,7 +318,7 @@ impl Rules {
             let all = all.filter(|limit| enrolment.meets(limit.rule.condition));
             fields = match Box::pin(route.read_body(all, &subject, body)).await {
                 Ok(fields) => fields,
-                Err(refusal) => return Err(held.refuse(refusal, None)),
+                Err(refusal) => return Err(held.refuse(refusal, None).await),
             };
             subject.body = fields.as_deref();
             // The route's timeout does not run while the body arrives, but the client's does.
@@ -328,12 +328,12 @@ impl Rules {
         let time_left = || time_allowed.saturating_sub(arrival.begun.elapsed());
         let mut step = match Step::take(limits, &subject, time_left).await {
             Ok(step) => step,
-            Err(refusal) => return Err(held.refuse(refusal, None)),
+            Err(refusal) => return Err(held.refuse(refusal, None).await),
         };
         if let Some(step) = &mut step
             && let Err(refusal) = step.enforce(admission).await
         {
-            return Err(held.refuse(refusal, Some(step)));
+            return Err(held.refuse(refusal, Some(step)).await);
         }
         held.customer_step = step;
         if admission.usage().is_some() && subject.identity.is_some() && !route.metered.is_empty() {

@@ -103,15 +103,23 @@ impl Step {
             }
             let has_companions = (items.iter().zip(&*charges))
                 .any(|(item, charge)| companions::are_needed(item, charge));
-            let mut counted = match has_companions {
-                // Boxed, so that the common future stays small.
-                true => {
+            // A single charge holds nothing if it is refused, so only an earlier call can draw it into the pipeline.
+            let pipeline = requester.pipeline();
+            let pipeline = pipeline.filter(|pipeline| charges.len() > 1 || pipeline.is_busy());
+            let counting = requester.counting();
+            // The rarer futures are boxed, so that the common one stays small.
+            let mut counted = match (has_companions, pipeline) {
+                (true, _) => {
                     Box::pin(companions::admit(
                         items, charges, requester, enforced, timeout,
                     ))
                     .await
                 }
-                false => requester.counting().admit(charges, enforced, timeout).await,
+                (false, Some(pipeline)) => {
+                    let attempt = || counting.admit(charges, enforced, timeout);
+                    Box::pin(pipeline.admit(charges, attempt)).await
+                }
+                (false, None) => counting.admit(charges, enforced, timeout).await,
             };
             let mut can_share = false;
             for ((item, charge), outcome) in items.iter().zip(&*charges).zip(counted.outcomes()) {
@@ -259,7 +267,7 @@ impl Step {
     }
 
     /// Gives everything back.
-    pub(crate) fn refund(mut self) {
+    pub(crate) fn refund(&mut self) {
         self.count_owed_admission();
         self.counted.refund();
     }

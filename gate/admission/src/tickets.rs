@@ -140,13 +140,13 @@ impl Tickets {
         ticket
     }
 
-    /// Frees the slots of a ticket, and sets its amounts. Returns `None` if it is not open.
+    /// Sets the amounts of a ticket, and returns its hits. Returns `None` if it is not open.
     pub(crate) fn settle(
         &self,
         ticket: &[u8],
         cost: Option<u32>,
         tokens: Option<u32>,
-    ) -> Option<()> {
+    ) -> Option<Reservation> {
         let mut holding = self.redeem(ticket)?;
         if let Some(usage) = &mut holding.usage {
             usage.settle(cost.map(u64::from), tokens.map(u64::from));
@@ -163,17 +163,17 @@ impl Tickets {
                 holding.counted.settle(*index, tokens.into());
             }
         }
-        Some(())
+        Some(holding.counted)
     }
 
     /// Gives back all that the call of a ticket has taken. Returns `None` if it is not open.
-    pub(crate) fn cancel(&self, ticket: &[u8]) -> Option<()> {
+    pub(crate) fn cancel(&self, ticket: &[u8]) -> Option<Reservation> {
         let mut holding = self.redeem(ticket)?;
         holding.counted.refund();
         if let Some(usage) = &mut holding.usage {
             usage.cancel();
         }
-        Some(())
+        Some(holding.counted)
     }
 
     /// Lets all tickets expire.

@@ -357,7 +357,8 @@ impl Charge {
 
     /// Returns the charge with a key that also depends on the limit's kind, period and guarantee, but not on its
     /// other numbers.
-    pub(crate) fn scoped(self) -> Self {
+    #[must_use]
+    pub fn scoped(self) -> Self {
         let period = |seconds: NonZeroU64| weir_bucket::mix(seconds.get());
         let scope = match self.limit {
             Limit::Window { seconds, .. } => period(seconds),

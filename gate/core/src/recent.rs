@@ -120,6 +120,8 @@ impl Default for Recent {
 
 impl Recent {
     pub(crate) fn plan(&mut self, charge: Charge, servers: NonZeroU32, now: Time) -> Plan {
+        // Charges that follow a reset must not get an earlier refusal while its answer is under way.
+        self.forget_cleared(charge);
         let shard = &mut self.shards[charge.key.partition().index()];
         self.keys -= shard.remove_expired(CHECKS_PER_REQUEST, now.monotonic);
         let (keys, tick) = (self.keys, self.ticks);
@@ -170,12 +172,7 @@ impl Recent {
         now: Duration,
     ) -> Option<(Charge, Block)> {
         let Ask { charge, wanted, .. } = request.ask;
-        if charge.clearing == Some(Clearing::AllPeriods) {
-            let keys = self.shards[charge.key.partition().index()].entries.keys();
-            for key in Vec::from_iter(keys.filter(|key| key.has_values_of(charge.key))) {
-                self.forget_refusal(key);
-            }
-        }
+        self.forget_cleared(charge);
         let Some(entry) = self.shards[charge.key.partition().index()]
             .entries
             .value_mut(charge.key)
@@ -203,6 +200,18 @@ impl Recent {
     pub(crate) fn forget_refusal(&mut self, key: Key) {
         if let Some(entry) = self.shards[key.partition().index()].entries.value_mut(key) {
             entry.over_until = Duration::ZERO;
+        }
+    }
+
+    /// Does the same for the keys that a charge empties.
+    fn forget_cleared(&mut self, charge: Charge) {
+        if charge.clearing == Some(Clearing::AllPeriods) {
+            let keys = self.shards[charge.key.partition().index()].entries.keys();
+            for key in Vec::from_iter(keys.filter(|key| key.has_values_of(charge.key))) {
+                self.forget_refusal(key);
+            }
+        } else if charge.clearing.is_some() {
+            self.forget_refusal(charge.key);
         }
     }
 

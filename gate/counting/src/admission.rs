@@ -1,13 +1,15 @@
 //! The limits of one request to the gateway: all admit it, or none counts it.
 
 mod moving;
+mod pipeline;
 
-use std::time::Duration;
+use std::{mem::take, time::Duration};
 
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 use weir_gate_core::{Charge, Limit, Outcome, Verdict};
 
+pub use self::pipeline::Pipeline;
 use crate::{PerLimit, handle::Counting, holder::Holder, peers::hub::Waiting};
 
 /// The pause before the cost of an answer is sent to the owner of a strict limit again.
@@ -27,6 +29,32 @@ pub struct Reservation {
     holders: Vec<Holder>,
     /// Further counters, each of which gets the final hits of the charge at its position.
     followers: Vec<(usize, Charge)>,
+    /// The charges whose outcomes [`Self::overrule`] has replaced.
+    overruled: Positions,
+    /// The charges with a refund on its way to another gate, without which the client's next request may be refused.
+    unconfirmed: Positions,
+}
+
+/// A set of positions of charges. Those from 63 on count as one.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct Positions(u64);
+
+impl Positions {
+    fn insert(&mut self, index: usize) {
+        self.0 |= Self::bit(index);
+    }
+
+    fn contains(self, index: usize) -> bool {
+        self.0 & Self::bit(index) != 0
+    }
+
+    const fn is_empty(self) -> bool {
+        self.0 == 0
+    }
+
+    fn bit(index: usize) -> u64 {
+        1 << index.min(u64::BITS as usize - 1)
+    }
 }
 
 impl Counting {
@@ -62,6 +90,8 @@ impl Counting {
             enforced,
             holders,
             followers: Vec::new(),
+            overruled: Positions::default(),
+            unconfirmed: Positions::default(),
         };
         for holder in &admission.holders {
             if admission.outcomes[holder.index].verdict != Verdict::Within {
@@ -202,6 +232,12 @@ impl Reservation {
             false => self.settle(index, 0),
         }
         self.outcomes[index] = refusal;
+        self.overruled.insert(index);
+    }
+
+    /// Returns true if [`Self::overrule`] has replaced the outcome at a position.
+    pub fn is_overruled(&self, index: usize) -> bool {
+        self.overruled.contains(index)
     }
 
     /// Changes the time after which a refused request may return.
@@ -229,13 +265,44 @@ impl Reservation {
             holder.settle(counting, more);
         }
         if more.hits < 0 {
-            counting.refund(charge.with_hits(-more.hits), self.outcomes[index]);
+            let outcome = self.outcomes[index];
+            let is_sent = (counting.hub()).refund(charge.with_hits(-more.hits), outcome.receipt);
+            if is_sent && outcome.has_owner() && (is_slot(&charge) || charge.exceeds(outcome.after))
+            {
+                self.unconfirmed.insert(index);
+            }
         } else if more.hits > 0
             // The first attempt leaves at once, so that no later charge of this gate overtakes it.
             && let Some(attempt) = counting.hub().charge_afterwards(more)
         {
             counting.spawn(counting.clone().charge_strictly(more, attempt));
         }
+    }
+
+    /// Returns true if [`Self::release`] has work to do.
+    pub fn needs_release(&self) -> bool {
+        !self.unconfirmed.is_empty() || self.charges.iter().any(is_slot)
+    }
+
+    /// Frees the slots. If other gates own them, or own nearly full counters that have got hits back, it returns the
+    /// wait for these owners. The client's next request may arrive at any gate, and finds them free only after that wait.
+    pub fn release(&mut self) -> Option<impl Future<Output = ()> + Send + use<>> {
+        for index in 0..self.charges.len() {
+            if is_slot(&self.charges[index]) {
+                self.settle(index, 0);
+            }
+        }
+        let unconfirmed = Some(take(&mut self.unconfirmed)).filter(|set| !set.is_empty())?;
+        let reads: PerLimit<_> = (self.charges.iter().enumerate())
+            .filter(|&(index, _)| unconfirmed.contains(index))
+            .map(|(_, charge)| charge.with_hits(0).without_headroom())
+            .collect();
+        let counting = self.counting.clone();
+        // A link keeps the order of its messages, so an owner answers a read only after it has applied the refund.
+        Some(async move {
+            let patience = counting.elastic_patience();
+            counting.charge_all(&reads, patience).await;
+        })
     }
 
     fn holder(&self, index: usize) -> Option<&Holder> {
@@ -249,8 +316,13 @@ impl Reservation {
             .iter()
             .copied()
             .zip(self.outcomes.iter().copied());
-        pairs.filter(|(charge, _)| matches!(charge.limit, Limit::Slots { .. }) && charge.hits > 0)
+        pairs.filter(|(charge, _)| is_slot(charge))
     }
+}
+
+/// Returns true if a charge holds a slot.
+const fn is_slot(charge: &Charge) -> bool {
+    matches!(charge.limit, Limit::Slots { .. }) && charge.hits > 0
 }
 
 impl Drop for Reservation {

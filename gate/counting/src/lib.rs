@@ -23,7 +23,7 @@ pub use weir_gate_core::{Charge, Clearing, Key, Limit, Outcome, Remote, Verdict}
 pub use weir_proto::gate::v1::Level;
 
 pub use self::{
-    admission::Reservation,
+    admission::{Pipeline, Reservation},
     handle::{Counting, Mode},
     metrics::Metric,
     region::Region,

@@ -11,7 +11,7 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use weir_admission::{
     Admission, CallDecision, CallError, CallPreview, Field, ResetError, ResetKey, usage::Usage,
 };
-use weir_counting::Counting;
+use weir_counting::{Counting, Pipeline};
 use weir_gate_experiments::{Live, Overlay};
 use weir_language::{Diagnostic, requests::Catalog};
 use weir_model::{
@@ -247,9 +247,10 @@ impl Gateway {
         &self,
         action: &[u8],
         fields: &[Field<'_>],
+        pipeline: Option<&Pipeline>,
     ) -> Result<CallDecision, CallError> {
         match self.policy() {
-            Some(policy) => policy.rules.take(action, fields).await,
+            Some(policy) => policy.rules.take(action, fields, pipeline).await,
             None => Ok(CallDecision::no_policy(fields)),
         }
     }

@@ -3,6 +3,7 @@
 use std::iter::once;
 
 use weir_admission::{CallDecision, CallError, Field};
+use weir_counting::Pipeline;
 use weir_proto::gate::v1::{CallReply, CallVerb, LateCall};
 
 use super::{Api, http::track, relay::Place};
@@ -12,13 +13,14 @@ impl Api {
         &self,
         action: &[u8],
         fields: &[Field<'_>],
+        pipeline: Option<&Pipeline>,
     ) -> Result<CallDecision, CallError> {
         match self
             .relay
             .place(|| late(CallVerb::Take, action, fields))
             .await
         {
-            Place::Here(_turn) => self.gateway.take(action, fields).await,
+            Place::Here(_turn) => self.gateway.take(action, fields, pipeline).await,
             Place::Successor(reply) => result(*reply).map(Into::into),
         }
     }
@@ -33,7 +35,7 @@ impl Api {
             .place(|| late(CallVerb::Settle, ticket, fields))
             .await
         {
-            Place::Here(_turn) => self.gateway.admission().settle(ticket, fields),
+            Place::Here(_turn) => self.gateway.admission().settle(ticket, fields).await,
             Place::Successor(reply) => result(*reply).map(Into::into),
         }
     }
@@ -48,7 +50,7 @@ impl Api {
             .place(|| late(CallVerb::Cancel, ticket, fields))
             .await
         {
-            Place::Here(_turn) => self.gateway.admission().cancel(ticket, fields),
+            Place::Here(_turn) => self.gateway.admission().cancel(ticket, fields).await,
             Place::Successor(reply) => result(*reply).map(Into::into),
         }
     }
@@ -84,7 +86,7 @@ impl Api {
         let empty = CallReply::default;
         let reply = match call.verb() {
             CallVerb::Unspecified => return None,
-            CallVerb::Take => self.take(subject, fields).await.map(decided),
+            CallVerb::Take => self.take(subject, fields, None).await.map(decided),
             CallVerb::Settle => self.settle(subject, fields).await.map(decided),
             CallVerb::Cancel => self.cancel(subject, fields).await.map(decided),
             CallVerb::Reset => self

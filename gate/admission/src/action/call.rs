@@ -2,7 +2,7 @@
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
-use weir_counting::{Charge, Counting};
+use weir_counting::{Charge, Counting, Pipeline};
 use weir_gate_core::{MAX_REFUND_AGE, crowding};
 use weir_language::quantity;
 use weir_model::{
@@ -41,6 +41,7 @@ pub(super) struct Call<'a> {
     pub(super) idempotency_key: Option<&'a [u8]>,
     pub(super) with_limits: bool,
     pub(super) terms: Terms<'a>,
+    pub(super) pipeline: Option<&'a Pipeline>,
 }
 
 impl<'a> Call<'a> {
@@ -87,6 +88,7 @@ impl<'a> Call<'a> {
                 .unless_empty()
                 .parse("an IP address without a port", |text| text.parse().ok())?,
             terms: Terms::default(),
+            pipeline: None,
             cost: cost.amount()?,
             idempotency_key: match idempotency_key.unless_empty().text {
                 Some(key) if key.len() > MAX_KEY_BYTES => {
@@ -304,6 +306,10 @@ fn missing(part: &Per, rule: &Rule) -> CallError {
 impl Requester for Call<'_> {
     fn counting(&self) -> &Counting {
         self.counting
+    }
+
+    fn pipeline(&self) -> Option<&Pipeline> {
+        self.pipeline
     }
 
     fn key(&self, limit: &RequestLimit) -> String {

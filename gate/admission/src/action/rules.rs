@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use weir_counting::{Charge, PerLimit};
+use weir_counting::{Charge, PerLimit, Pipeline};
 use weir_model::usage::Sums;
 
 use super::{
@@ -26,16 +26,18 @@ use crate::{
 };
 
 impl Rules {
-    /// Charges all limits of an action, or none.
+    /// Charges all limits of an action, or none. Calls with the same `pipeline` are decided as if one after the other.
     pub async fn take(
         &self,
         action: &[u8],
         fields: &[Field<'_>],
+        pipeline: Option<&Pipeline>,
     ) -> Result<CallDecision, CallError> {
         let action = self.action(action)?;
         let mut overrides = CustomerOverrides::default();
         let mut call = Call::parse(self.admission.counting(), &action.declared, fields)
             .inspect_err(|_| action.counters.count(None))?;
+        call.pipeline = pipeline;
         self.override_call(&mut call, &mut overrides);
         if call.idempotency_key.is_some() || call.with_limits {
             // Boxed, so that the common future stays small.
@@ -178,6 +180,9 @@ impl ActionRules {
             ));
         } else {
             self.record(admission, call, is_admitted);
+            if let Some(confirmation) = step.counted.release() {
+                Box::pin(confirmation).await;
+            }
         }
         Ok(decision)
     }

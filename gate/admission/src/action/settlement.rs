@@ -1,5 +1,6 @@
 //! The calls that settle or cancel a ticket.
 
+use futures::future::OptionFuture;
 use weir_counting::{Reservation, Verdict};
 
 use super::{
@@ -11,20 +12,26 @@ use crate::{item::Item, shared::Admission, tickets::TokenLimits};
 
 impl Admission {
     /// Frees the slots of a ticket, and sets its amounts to those in `fields`, also beyond the limits.
-    pub fn settle(&self, ticket: &[u8], fields: &[Field<'_>]) -> Result<CallDecision, CallError> {
+    pub async fn settle(
+        &self,
+        ticket: &[u8],
+        fields: &[Field<'_>],
+    ) -> Result<CallDecision, CallError> {
         let [cost, tokens] = values(fields, ["cost", "tokens"], &[])?;
         let clamp = |amount| u32::try_from(amount).unwrap_or(u32::MAX);
-        Ok(reply(self.tickets().settle(
-            ticket,
-            cost.amount()?.map(clamp),
-            tokens.amount()?.map(clamp),
-        )))
+        let cost = cost.amount()?.map(clamp);
+        let tokens = tokens.amount()?.map(clamp);
+        Ok(reply(self.tickets().settle(ticket, cost, tokens)).await)
     }
 
     /// Gives back all that the call of a ticket has taken.
-    pub fn cancel(&self, ticket: &[u8], fields: &[Field<'_>]) -> Result<CallDecision, CallError> {
+    pub async fn cancel(
+        &self,
+        ticket: &[u8],
+        fields: &[Field<'_>],
+    ) -> Result<CallDecision, CallError> {
         values(fields, [], &[])?;
-        Ok(reply(self.tickets().cancel(ticket)))
+        Ok(reply(self.tickets().cancel(ticket)).await)
     }
 
     /// Lets all tickets expire.
@@ -33,8 +40,13 @@ impl Admission {
     }
 }
 
-fn reply(redeemed: Option<()>) -> CallDecision {
-    redeemed.map_or_else(CallDecision::unknown_ticket, |()| CallDecision::default())
+/// Returns the reply once the slots of a ticket are free for all gates.
+async fn reply(redeemed: Option<Reservation>) -> CallDecision {
+    let Some(confirmation) = redeemed.map(|mut counted| counted.release()) else {
+        return CallDecision::unknown_ticket();
+    };
+    OptionFuture::from(confirmation).await;
+    CallDecision::default()
 }
 
 /// Returns the limits that the `tokens` of a settlement will correct.

@@ -4,7 +4,7 @@
 
 use std::{slice, sync::Arc, time::Duration};
 
-use weir_counting::Verdict;
+use weir_counting::{Pipeline, Verdict};
 use weir_model::requests::Allowance;
 
 use super::{
@@ -58,6 +58,7 @@ impl ActionRules {
             return None;
         };
         let is_usual = call.hold.is_none()
+            && !call.pipeline.is_some_and(Pipeline::is_busy)
             && !call.terms.is_suspended()
             && !rule.limit.is_shadow
             && !rule.crowd.is_watched()

@@ -6,7 +6,7 @@ use weir_gate_core::{Answer, Charge, Outcome};
 use weir_model::time::millis;
 use weir_proto::gate::v1::{HeldCharge, HeldCharges};
 
-use super::Reservation;
+use super::{Positions, Reservation};
 use crate::{
     PerLimit,
     handle::Counting,
@@ -61,6 +61,8 @@ impl Reservation {
             enforced: 0,
             holders: holders.collect::<Option<_>>()?,
             followers: followers.collect::<Option<_>>()?,
+            overruled: Positions::default(),
+            unconfirmed: Positions::default(),
         };
         for (charge, outcome) in reservation.slots() {
             counting.hub().hold(charge, outcome.receipt);

@@ -167,16 +167,21 @@ impl Hub {
         })
     }
 
-    /// Gives hits of an admitted charge back, or releases its slot.
-    pub(crate) fn refund(&self, charge: Charge, receipt: Receipt) {
+    /// Gives hits of an admitted charge back, or releases its slot. Returns true if another server has yet to learn that.
+    pub(crate) fn refund(&self, charge: Charge, receipt: Receipt) -> bool {
         let refunded = self.in_partition(&charge, |partition, now| {
             partition.refund(charge, receipt, now).then_some(())
         });
-        if refunded.is_none() {
-            self.change_for(&charge, |state, now| {
-                state.engine.refund(charge, receipt, now)
-            });
-        }
+        refunded.is_none()
+            && self.change_for(&charge, |state, now| {
+                state.engine.refund(charge, receipt, now);
+                !state.engine.owns(charge.key.partition(), now)
+            })
+    }
+
+    /// Leaves the next decision about the key of a charge to its owner.
+    pub(crate) fn forget_refusal(&self, charge: Charge) {
+        self.change_for(&charge, |state, _| state.engine.forget_refusal(charge));
     }
 
     /// Renews the slot of an admitted charge until it is refunded.

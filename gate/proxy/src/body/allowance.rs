@@ -15,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, ReadBuf};
 use super::budget::{Budget, Holding};
 
 /// The buffer that every connection may have, even if the budget has no room for it.
-pub(super) const SMALL_BYTES: usize = 8 << 10;
+pub(crate) const SMALL_BYTES: usize = 8 << 10;
 /// The most that is read into it at once.
 pub(crate) const SMALL_READ_BYTES: usize = SMALL_BYTES - 1;
 /// The buffer of a connection that has filled the small one.

@@ -16,11 +16,13 @@ pub(crate) const MAX_UNSENT_BYTES: usize = 128 << 10;
 /// Sends `body` until it ends, or the peer resets the stream. After an error of the body, the caller
 /// has to end the stream.
 ///
-/// h2 gets no more than the peer's window allows, so the call lasts until the peer can receive the last byte.
+/// h2 gets no more than the peer's window allows, so the call lasts until the peer can receive the last byte. The
+/// end of each frame also waits for `poll_end`.
 pub(crate) async fn send_body<B>(
     body: &mut B,
     stream: &mut SendStream<Bytes>,
     note_progress: impl Fn(),
+    poll_end: impl Fn(&mut B, &mut Context<'_>) -> Poll<()>,
 ) -> Result<(), B::Error>
 where
     B: Body<Data = Bytes> + Unpin,
@@ -36,6 +38,7 @@ where
         let mut data = match frame.transpose()?.map(|frame| frame.into_data()) {
             Some(Ok(data)) => data,
             Some(Err(trailers)) => {
+                unless_reset(stream, |cx| poll_end(body, cx)).await;
                 let _ = stream.send_trailers(trailers.into_trailers().unwrap_or_default());
                 return Ok(());
             }
@@ -52,12 +55,26 @@ where
             }
             note_progress();
             let part = data.split_to(data.len().min(stream.capacity()));
+            if data.is_empty() {
+                unless_reset(stream, |cx| poll_end(body, cx)).await;
+            }
             let is_last = data.is_empty() && body.is_end_stream();
             if stream.send_data(part, is_last).is_err() || is_last {
                 return Ok(());
             }
         }
     }
+}
+
+/// Waits for a condition, or until the peer resets the stream.
+pub(crate) fn unless_reset(
+    stream: &mut SendStream<Bytes>,
+    mut poll: impl FnMut(&mut Context<'_>) -> Poll<()>,
+) -> impl Future<Output = ()> {
+    poll_fn(move |cx| match poll(cx) {
+        Poll::Pending => stream.poll_reset(cx).map(drop),
+        done => done,
+    })
 }
 
 /// Waits until the peer accepts more bytes. Returns false if the stream has ended.

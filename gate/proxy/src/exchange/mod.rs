@@ -11,6 +11,7 @@ pub(crate) mod head;
 mod outcome;
 mod prompt;
 pub(crate) mod refusal;
+mod release;
 pub(crate) mod request;
 mod respond;
 mod slot;

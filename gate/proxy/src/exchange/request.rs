@@ -1,6 +1,6 @@
 //! One request, from its head to the head of its response, whether it is admitted or refused.
 
-use std::{rc::Rc, time::Duration};
+use std::{future::poll_fn, rc::Rc, time::Duration};
 
 use http::{
     HeaderValue, Method, Request, Response, StatusCode, Version,
@@ -112,7 +112,7 @@ pub(crate) fn handle(
                         exchange.count_grpc_error(status.as_u16());
                     }
                 }
-                return finish(exchange, &method, status, Disposition::Admitted, response);
+                return finish(exchange, &method, status, Disposition::Admitted, response).await;
             }
             Err(refusal) => refusal,
         };
@@ -140,21 +140,28 @@ pub(crate) fn handle(
             verdict,
             refusal.into_response(is_grpc).map(content),
         )
+        .await
     })
 }
 
 /// Completes the head of an answer. `status` is that of the log, also for a refusal in gRPC.
+///
+/// A head that is the whole answer waits until the request's slots are free.
 fn finish(
     mut exchange: Box<Exchange>,
     method: &Method,
     status: StatusCode,
     verdict: Disposition,
     mut response: Response<Content>,
-) -> Response<Answer> {
+) -> impl Future<Output = Response<Answer>> + use<> {
     exchange.answer(status, verdict, response.headers_mut());
     let is_bodiless = method == Method::HEAD
         || matches!(status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
-    response.map(|content| Answer::new(content, exchange, is_bodiless))
+    let mut response = response.map(|content| Answer::new(content, exchange, is_bodiless));
+    async move {
+        poll_fn(|cx| response.body_mut().poll_end(cx)).await;
+        response
+    }
 }
 
 /// Reads a refused body. Returns false if it is too long or too late, or was being forwarded.

@@ -104,8 +104,8 @@ async fn decide(api: &Api, call: Call, body: &Body<'_>) -> Result<CallDecision, 
         Call::Settle | Call::Cancel => "ticket",
     })?;
     let decision = match call {
-        Call::Take if may_leave_state(&fields) => api.take(subject, &fields).await,
-        Call::Take => api.gateway.take(subject, &fields).await,
+        Call::Take if may_leave_state(&fields) => api.take(subject, &fields, None).await,
+        Call::Take => api.gateway.take(subject, &fields, None).await,
         Call::Peek => Box::pin(api.gateway.peek(subject, &fields)).await,
         Call::Settle => api.settle(subject, &fields).await,
         Call::Cancel => api.cancel(subject, &fields).await,

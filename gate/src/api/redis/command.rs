@@ -1,6 +1,7 @@
 //! The commands that reach counters.
 
 use weir_admission::may_leave_state;
+use weir_counting::Pipeline;
 
 use super::{
     parser::Words,
@@ -30,7 +31,7 @@ pub(super) enum Verb {
 }
 
 impl Command<'_> {
-    pub(super) async fn run(self, api: &Api) -> Reply {
+    pub(super) async fn run(self, api: &Api, pipeline: &Pipeline) -> Reply {
         let (verb, words) = match self {
             Self::Done(reply) => return reply,
             Self::Throttle(throttle) => return throttle.run(&api.counting).await,
@@ -42,11 +43,17 @@ impl Command<'_> {
         let ([[_, target], fields @ ..], []) = words.as_chunks() else {
             return Reply::usage(verb.form());
         };
+        if matches!(verb, Verb::Peek | Verb::Reset) {
+            // An earlier call may hold hits that it will give back, or may have to charge again.
+            Box::pin(pipeline.barrier()).await;
+        }
         let gateway = &api.gateway;
         Reply::from(match verb {
-            Verb::Take if !may_leave_state(fields) => gateway.take(target, fields).await,
+            Verb::Take if !may_leave_state(fields) => {
+                gateway.take(target, fields, Some(pipeline)).await
+            }
             // Boxed, so that the common future stays small.
-            Verb::Take => Box::pin(api.take(target, fields)).await,
+            Verb::Take => Box::pin(api.take(target, fields, Some(pipeline))).await,
             Verb::Peek => Box::pin(gateway.peek(target, fields)).await,
             Verb::Settle => Box::pin(api.settle(target, fields)).await,
             Verb::Cancel => Box::pin(api.cancel(target, fields)).await,

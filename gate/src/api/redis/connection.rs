@@ -8,6 +8,7 @@ use tokio::{
     task::{coop::consume_budget, yield_now},
     time::{Instant, sleep_until, timeout},
 };
+use weir_counting::Pipeline;
 use weir_serving::listen::{BareStream, Closing};
 
 use super::{command::Command, session::Session};
@@ -35,6 +36,7 @@ pub(super) struct Connection {
     /// Before a read it has at most the beginning of one command, and room for more.
     pub(super) input: Vec<u8>,
     output: Vec<u8>,
+    pipeline: Pipeline,
 }
 
 impl Connection {
@@ -47,6 +49,7 @@ impl Connection {
             session,
             input,
             output: Vec::new(),
+            pipeline: Pipeline::default(),
         }
     }
 
@@ -90,7 +93,7 @@ impl Connection {
         let mut count = 0;
         let commands = iter::from_fn(|| self.session.next_command(api, &mut rest));
         let commands = commands.take(MAX_BATCH).inspect(|_| count += 1);
-        run_in_order(commands, api, &mut self.output).await;
+        run_in_order(commands, api, &self.pipeline, &mut self.output).await;
         self.input.drain(..self.input.len() - rest.len());
         if count > 1 {
             // The pipelines that have arrived are all decided before their replies leave. A client with many connections
@@ -122,10 +125,11 @@ impl Connection {
 async fn run_in_order(
     mut commands: impl Iterator<Item = Command<'_>>,
     api: &Api,
+    pipeline: &Pipeline,
     output: &mut Vec<u8>,
 ) {
     while let Some(command) = commands.next() {
-        let mut running = pin!(command.run(api));
+        let mut running = pin!(command.run(api, pipeline));
         if let Some(reply) = poll_immediate(&mut running).await {
             reply.encode(output);
             // Without this, a client with long pipelines keeps the thread for thousands of commands.
@@ -135,7 +139,7 @@ async fn run_in_order(
         } else {
             let others = Vec::from_iter(commands)
                 .into_iter()
-                .map(|command| command.run(api));
+                .map(|command| command.run(api, pipeline));
             let (first, others) = join(running, join_all(others)).await;
             return iter::once(&first)
                 .chain(&others)

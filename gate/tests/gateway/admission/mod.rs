@@ -17,6 +17,7 @@ mod placeholders;
 mod places;
 mod plans;
 mod recipes;
+mod release;
 mod responses;
 mod several;
 mod shadow;

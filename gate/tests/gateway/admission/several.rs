@@ -44,13 +44,6 @@ async fn crowd(gates: &[Gate]) -> Vec<impl Sized + use<>> {
     answers
 }
 
-/// Returns the number of requests that the gates have decided by their share, since the owner was late.
-async fn without_owner(gates: &[Gate]) -> f64 {
-    const DECISIONS: &str = "weir_decisions_without_owner_total";
-    let counts = join_all(gates.iter().map(|gate| gate.metric(DECISIONS))).await;
-    counts.into_iter().sum()
-}
-
 #[tokio::test]
 async fn three_gates_admit_the_rate_once() {
     let backend = Backend::echo().await;
@@ -92,13 +85,13 @@ async fn three_gates_hold_ten_requests_in_all() {
     let held = crowd(&gates).await;
     assert_eq!(streams.backend.received().len(), held.len());
     // On a busy machine the owner may be late. Only its own decisions are exact.
-    let is_exact = without_owner(&gates).await == 0.0;
+    let is_exact = Gate::decided_without_owner(&gates).await == 0.0;
     assert!(held.len() == 10 || !is_exact, "{}", held.len());
     drop(held);
     until("all slots have returned", async || {
-        let before = without_owner(&gates).await;
+        let before = Gate::decided_without_owner(&gates).await;
         let held = crowd(&gates).await.len();
-        let is_exact = without_owner(&gates).await == before;
+        let is_exact = Gate::decided_without_owner(&gates).await == before;
         assert!(held <= 10 || !is_exact, "{held}");
         held == 10 && is_exact
     })

@@ -9,6 +9,7 @@ mod http;
 mod limits;
 mod openapi;
 mod periods;
+mod pipelines;
 mod ports;
 mod redis;
 pub(super) mod reload;

@@ -77,6 +77,15 @@ impl Gate {
         gates
     }
 
+    /// Returns the number of requests that the gates have decided by their share, since the owner was late.
+    pub(crate) async fn decided_without_owner(gates: &[Self]) -> f64 {
+        let mut sum = 0.0;
+        for gate in gates {
+            sum += gate.metric("weir_decisions_without_owner_total").await;
+        }
+        sum
+    }
+
     /// Sets a key of the gate file to a TOML value: `set("http.redirect", true)`.
     pub(crate) fn set(mut self, key: &str, value: impl ToString) -> Self {
         self.launcher.set(key, &value.to_string());

@@ -170,7 +170,7 @@ async fn the_fast_path_decides_and_counts_as_the_general_one() {
                 fields
                     .extend((random.u8(..16) < share).then_some([name, value].map(str::as_bytes)));
             }
-            let found = reply(fast_rules.take(b"send", &fields).await);
+            let found = reply(fast_rules.take(b"send", &fields, None).await);
             let expected = reply(take_generally(&general_rules, &fields).await);
             assert_eq!(found, expected, "seed {seed}");
         }

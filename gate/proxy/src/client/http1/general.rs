@@ -9,7 +9,7 @@ use http_body::Body as _;
 use http_body_util::BodyExt as _;
 use hyper::{body::Incoming, server::conn::http1::Builder, service::service_fn};
 use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncWriteExt as _, copy_bidirectional};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional, join, split};
 
 use super::{Parked, linger};
 use crate::{
@@ -155,6 +155,8 @@ async fn relay(
     let mut service = TokioIo::new(tunnel.upgraded);
     service.write_all(&early).await?;
     service.flush().await?;
+    let (reading, writing) = split(service);
+    let mut service = join(reading.chain(tunnel.end), writing);
     copy_bidirectional(&mut client, &mut service).await?;
     Ok(())
 }

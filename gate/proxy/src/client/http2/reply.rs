@@ -16,7 +16,10 @@ use http_body::Body as _;
 use tokio::sync::mpsc::Receiver;
 
 use crate::{
-    body::{Inbound, Incomplete, send::send_body},
+    body::{
+        Inbound, Incomplete,
+        send::{send_body, unless_reset},
+    },
     cause::Cause,
     exchange::{answer::Answer, head},
     grpc,
@@ -109,13 +112,16 @@ impl Reply {
         self.stream = self.respond.send_response(head, is_empty).ok();
         match &mut self.stream {
             Some(stream) if !is_empty => {
-                send_body(&mut body, stream, || watch.note_progress()).await?;
+                body.is_ended_by_sender = true;
+                send_body(
+                    &mut body,
+                    stream,
+                    || watch.note_progress(),
+                    Answer::poll_end,
+                )
+                .await?;
                 // A client can open its window and still not read its socket.
-                let sent = poll_fn(|cx| match body.poll_sent(cx) {
-                    Poll::Pending => stream.poll_reset(cx).map(drop),
-                    sent => sent,
-                });
-                sent.await;
+                unless_reset(stream, |cx| body.poll_sent(cx)).await;
                 Ok(())
             }
             _ => Ok(()),

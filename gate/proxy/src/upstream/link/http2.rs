@@ -161,7 +161,8 @@ impl Http2 {
         let response = started.map(|(response, mut stream)| {
             *uploading = (!is_empty).then(|| {
                 Task::spawn(async move {
-                    if send_body(&mut body, &mut stream, || ()).await.is_err() {
+                    let sent = send_body(&mut body, &mut stream, || (), |_, _| Poll::Ready(()));
+                    if sent.await.is_err() {
                         stream.send_reset(Reason::CANCEL);
                     }
                 })
