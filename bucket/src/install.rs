@@ -33,7 +33,8 @@ pub struct InstallRequest {
     pub expires_ns: u64,
     /// Output: time of the decision by the kernel's clock, in nanoseconds.
     pub decided_ns: u64,
-    /// Unspent units: output of [`Operation::Export`], input of [`Operation::Restore`].
+    /// Unspent units: output of [`Operation::Export`], and input of [`Operation::Restore`]. [`Operation::Grant`] adds
+    /// them to the bucket, as far as the new burst has room. They are at most 2^60.
     pub unspent: u64,
     /// Maximum number of unspent units at that time; input and output as for `unspent`.
     pub carried_burst: u64,
@@ -110,7 +111,8 @@ const SETTLE_ATTEMPTS: u32 = 8;
 /// - Export and restore of a slot let another program continue with the unspent units.
 /// - An expired grant is refused, unless it is empty: then only the floor is set.
 /// - The bucket is settled with the current burst, so a burst that grows starts empty. The
-///   [reserve](crate::reserve()) counts as spent.
+///   [reserve](crate::reserve()) counts as spent. Units that a grant adds advance the clock, so packets
+///   notice them like any new segment.
 /// - The new segment of the clock begins at the position of the old one. If only the end changes
 ///   *and the grant has not expired*, the segment continues with another end. An expired one has
 ///   followed the floor since, so a new segment must begin. An unchanged floor stays as it is,
@@ -247,7 +249,7 @@ fn replace<M: Memory>(
     let same_amount = request.rate_multiplier == old.rate_multiplier && request.burst == old.burst;
     let was_alive = now < old.expires_ns;
     let is_alive = now < request.expires_ns;
-    if was_alive && is_alive && same_amount && same_floor {
+    if was_alive && is_alive && same_amount && same_floor && request.unspent == 0 {
         slot.publish(&Grant {
             expires_ns: request.expires_ns,
             ..*old
@@ -260,7 +262,7 @@ fn replace<M: Memory>(
     slot.publish(&Grant {
         // Not before the old segment, whose position at an earlier time is that of its start.
         t0_ns: if now < old.t0_ns { old.t0_ns } else { now },
-        v0: before.position,
+        v0: before.position.wrapping_add(request.unspent),
         expires_ns: request.expires_ns,
         rate_multiplier: request.rate_multiplier,
         // A segment that has already expired keeps the currently unspent units, up to the floor's

@@ -150,7 +150,7 @@ fn the_bound_of_an_elastic_limit_is_printed() {
         (&500.0.into(), &0.2.into())
     );
     assert_eq!(web["excess_tokens"], 2_000.0);
-    assert_eq!(web["on_expiry"], "floor");
+    assert_eq!(web["on_expiry"], "keep");
     assert!(dns["excess_tokens"].is_null(), "strict");
     let message = report["problems"][0]["message"].as_str().expect("a text");
     assert!(message.contains("at most 2000 packets above"), "{message}");

@@ -131,7 +131,7 @@ fn status_shows_missing_parts() {
     });
     let page = table_of(&daemon, &["status"], 0);
     assert!(
-        page.contains("none, term 4: nodes fall to their floors"),
+        page.contains("none, term 4: nodes go on with their kept shares"),
         "{page}"
     );
     assert!(page.contains("NOT CONNECTED for 2 min"), "{page}");

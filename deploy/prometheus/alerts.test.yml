@@ -239,7 +239,7 @@ tests:
           - exp_labels: { severity: page, fleet: eu }
             exp_annotations:
               summary: "eu: nobody leads"
-              description: "No host has a grant any more: the fleet admits its floors only, by default at most 1 % of each rate, and drops the rest. Limits with on_expiry = \"closed\" admit nothing, with \"keep\" the kept shares, with \"open\" everything."
+              description: "No host has a grant any more. By default hosts go on with their kept shares. Limits with promise = \"strict\" admit only their floors, with on_expiry = \"closed\" nothing, with \"open\" everything."
               runbook: "docs/runbook.md#nobody-leads-leader-none"
 
   - name: "WeirHostOnFloor: one host of two has no grant of two of its limits"

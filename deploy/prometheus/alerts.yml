@@ -40,7 +40,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}nobody leads"
-          description: "No host has a grant any more: the fleet admits its floors only, by default at most 1 % of each rate, and drops the rest. Limits with on_expiry = \"closed\" admit nothing, with \"keep\" the kept shares, with \"open\" everything."
+          description: "No host has a grant any more. By default hosts go on with their kept shares. Limits with promise = \"strict\" admit only their floors, with on_expiry = \"closed\" nothing, with \"open\" everything."
           runbook: "docs/runbook.md#nobody-leads-leader-none"
       - alert: WeirHostOnFloor
         expr: count by (fleet, instance) (weir_lease_remaining_seconds == 0 unless weir_on_kept_share == 1)

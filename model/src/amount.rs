@@ -80,6 +80,13 @@ impl Scale {
         (units <= u128::from(Units::MAX.0)).then_some(Units(units as u64))
     }
 
+    /// Converts a number of these units to other ones, rounded down and saturating.
+    #[must_use]
+    pub fn convert(self, units: u64, to: Self) -> u64 {
+        let other = (u128::from(units) << to.fraction_bits) >> self.fraction_bits;
+        u64::try_from(other).unwrap_or(u64::MAX)
+    }
+
     /// Converts a rate to tokens per second for display in graphs, tables and metrics. Not for
     /// decisions.
     #[must_use]
@@ -173,10 +180,7 @@ impl Amount {
     /// spent.
     #[must_use]
     pub fn rescaled_down(self, from: Scale, to: Scale) -> Self {
-        self.each(|units| {
-            let fine = (u128::from(units) << to.fraction_bits) >> from.fraction_bits;
-            u64::try_from(fine).unwrap_or(u64::MAX)
-        })
+        self.each(|units| from.convert(units, to))
     }
 
     fn each(self, convert: impl Fn(u64) -> u64) -> Self {
@@ -198,6 +202,17 @@ impl Amount {
 
 const _: () = assert!(UnitsPerSecond::MAX.0 < Amount::UNBOUNDED >> 2);
 const _: () = assert!(Units::MAX.0 < Amount::UNBOUNDED >> 2);
+
+/// The tokens with which a limit's new bucket begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FirstTokens {
+    /// The whole burst.
+    Full,
+    /// Those of its former bucket, which goes on admitting packets until the policies are switched.
+    Copied,
+    /// Those of its former bucket, which admits nothing from then on.
+    Moved,
+}
 
 impl core::iter::Sum for Amount {
     fn sum<I: Iterator<Item = Self>>(amounts: I) -> Self {

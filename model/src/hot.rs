@@ -117,7 +117,6 @@ impl Policy {
             per: None,
             budget,
             floor,
-            is_divisible: true,
             ban_for: None,
             ..limit.clone()
         })

@@ -4,7 +4,7 @@ use core::{fmt, net::IpAddr};
 
 use serde::{Deserialize, Serialize};
 
-use crate::prefix::Prefix;
+use crate::{amount::Scale, prefix::Prefix};
 
 macro_rules! counter {
     ($(#[$doc:meta])* $name:ident) => {
@@ -157,8 +157,15 @@ impl Revision {
     /// The number of low bits that hold the scale. It is permanent, since buckets outlive the daemon.
     pub const SCALE_BITS: u32 = 6;
 
-    /// Returns the revision without the scale. A key's debt is a time, so it is valid in any units:
-    /// it ends when the key would have been idle under the policy that created it.
+    /// Returns the units of the bucket.
+    #[must_use]
+    pub const fn scale(self) -> Scale {
+        Scale {
+            fraction_bits: (self.0 & ((1 << Self::SCALE_BITS) - 1)) as u8,
+        }
+    }
+
+    /// Returns the revision without the scale. A key's debt is a time, so it is valid in any units.
     #[must_use]
     pub const fn regardless_of_scale(self) -> Self {
         Self(self.0 >> Self::SCALE_BITS << Self::SCALE_BITS)

@@ -35,7 +35,7 @@ pub mod time;
 pub mod usage;
 pub mod world;
 
-pub use amount::{Amount, Scale, Units, UnitsPerSecond};
+pub use amount::{Amount, FirstTokens, Scale, Units, UnitsPerSecond};
 pub use document::PolicyDocument;
 pub use hot::{HeavyKey, HotKey};
 pub use identity::{

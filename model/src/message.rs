@@ -121,6 +121,9 @@ pub struct Propose {
     pub leader: NodeId,
     /// The policy that the rows refer to.
     pub policy: PolicyVersion,
+    /// The policy that this one replaces, up to its first committed proposal. That commit fills the buckets of the
+    /// limits that are new since then. `None` if an earlier leader may have committed under this policy.
+    pub replaced: Option<PolicyVersion>,
     /// The timestamp from which the lease runs.
     pub anchor: Timestamp,
     /// The length of the lease. Zero means that the node has no unleased share, because it is not a

@@ -174,6 +174,7 @@ fn stored_documents_are_normalised() {
     assert_eq!(
         alone.remembered()["policy"][1],
         "version = 1\n[[limit]]\nname = \"web\" # ours\nproto = \"tcp\"\nburst = \"10 connections\"\n\
+         on_expiry = \"keep\"\n\
          rate = \"1 connection/s\"\n"
     );
 }

@@ -6,9 +6,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+use weir_proto::admin::v1::{ApplyRequest, StatusRequest};
 use weir_testkit::{Options, Ran, ZooKeeperServer, closed_pipe, http::get, wait_until};
 
-use crate::daemon_support::{Daemon, Host};
+use crate::daemon_support::{Daemon, Host, ask};
 
 const EMBEDDED: &str = "[coordinator]\nkind = \"embedded\"\n";
 /// ZooKeeper settings with an address where nothing listens.
@@ -219,6 +220,34 @@ fn losing_zookeeper_does_not_affect_traffic() {
     leading.zookeeper.restart().unwrap();
     leading.daemon.wait_for_log("connected to ZooKeeper");
     wait_until("the budget is still in use", || host.flood(500) > 200);
+    leading.stop();
+}
+
+#[test]
+fn the_status_names_a_limit_without_the_default_keep_until_it_is_applied() {
+    let leading = Leading::start("");
+    let lacks_keep = || {
+        let status = ask(&leading.host, async |mut client| {
+            client.status(StatusRequest {}).await
+        });
+        status.unwrap().into_inner().limits[0].lacks_default_keep
+    };
+    assert!(lacks_keep());
+
+    // Restores and other regions pass the stored text on.
+    for is_stored in [true, false] {
+        let request = ApplyRequest {
+            document: LIMITS.to_owned(),
+            is_stored,
+            ..ApplyRequest::default()
+        };
+        wait_until("the file is applied", || {
+            ask(&leading.host, async |mut client| {
+                client.apply(request.clone()).await.is_ok()
+            })
+        });
+        assert_eq!(lacks_keep(), is_stored);
+    }
     leading.stop();
 }
 

@@ -11,6 +11,7 @@ mod console_support;
 mod daemon;
 mod daemon_support;
 mod daemon_upgrade;
+mod first_burst;
 mod identity;
 mod interfaces;
 mod known;

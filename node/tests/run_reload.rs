@@ -16,7 +16,8 @@ fn write(host: &Host, version: u32, rate: &str) {
     fs::rename(next, host.path("limits.toml")).unwrap();
 }
 
-fn start(host: &Host) -> Daemon {
+/// Runs `limits.toml` on the host.
+pub(crate) fn start(host: &Host) -> Daemon {
     let arguments = "run --iface eth0 --limits limits.toml --bpffs bpf --admin-socket node.sock";
     let mut command = host.command(&Vec::from_iter(arguments.split(' ')));
     command.current_dir(host.path(".")).stdin(Stdio::null());

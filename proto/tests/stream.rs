@@ -297,6 +297,7 @@ fn propose_of(limits: u64) -> Propose {
         position: ProposalId::default(),
         leader: NODE,
         policy: PolicyVersion(1),
+        replaced: None,
         anchor: Timestamp::default(),
         lease: Duration::from_secs(2),
         membership: None,

@@ -34,7 +34,6 @@ const EVERYTHING: Scope = Scope {
     reads_term: true,
     shifts: 2,
     policies: &[terms(6, 1)],
-    is_divisible: true,
     unknown_outcomes: true,
     ..Scope::SMALL
 };
@@ -46,7 +45,6 @@ const POLICIES: Scope = Scope {
     leaders: 2,
     steps: 7,
     restarts: 3,
-    is_divisible: true,
     ..Scope::SMALL
 };
 
@@ -63,7 +61,6 @@ pub const RANDOM_WALK_SCOPES: [Scope; 19] = [
         about: "six tokens in shares that move, no floors, two leaders, a restart, pauses",
         steps: 7,
         policies: &[terms(6, 0)],
-        is_divisible: true,
         restarts: 1,
         pauses: true,
         late_answers: true,
@@ -80,7 +77,6 @@ pub const RANDOM_WALK_SCOPES: [Scope; 19] = [
         pace: Pace::SIXTHS,
         steps: 10,
         policies: &[terms(6, 0)],
-        is_divisible: true,
         late_answers: true,
         capacity: 2,
         duplicates: 1,
@@ -207,7 +203,6 @@ pub const RANDOM_WALK_SCOPES: [Scope; 19] = [
         pace: Pace::SIXTHS,
         steps: 8,
         policies: &[terms(6, 0)],
-        is_divisible: true,
         late_answers: true,
         capacity: 2,
         ..Scope::SMALL

@@ -94,6 +94,7 @@ impl NewIncarnation {
 /// Starts a daemon. The roster covers the floors that its machine has saved.
 fn start_daemon(index: u8, machine: &mut Machine, now: Nanos, scope: &Scope) -> HostLimits {
     let config = HostConfig {
+        is_alone: false,
         node: node(index),
         rules: scope.rules,
         continues_as_member: true,

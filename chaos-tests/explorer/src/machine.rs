@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use weir_coord_core::{
     follower::Grant,
-    host::{Host, Preparation, SavedFloor},
+    host::{FirstGrant, Host, Preparation, SavedFloor},
 };
 use weir_model::{Amount, HotKey, Limit, LimitId, Nanos, PolicyDocument, Term};
 
@@ -80,14 +80,18 @@ impl Host for Running<'_> {
     }
 
     /// A limit whose units change gets a new bucket.
-    fn activate(&mut self, next: &PolicyDocument) -> bool {
+    fn activate(&mut self, next: &PolicyDocument, first: &[FirstGrant]) -> bool {
         let revision = self.0.limit().revision;
         self.0.active = next.clone();
         if self.0.limit().revision != revision {
-            self.0.grant = Grant::floor(LIMIT, Amount::ZERO);
+            let first = first.first().map(|first| first.grant);
+            self.0.grant = first.unwrap_or(Grant::floor(LIMIT, Amount::ZERO));
         }
         true
     }
+
+    // The model has no tokens.
+    fn fill(&mut self, _: &[LimitId]) {}
 
     fn save_policy(&mut self, _: &PolicyDocument) -> bool {
         true

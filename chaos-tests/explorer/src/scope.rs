@@ -108,8 +108,6 @@ pub struct Scope {
     pub forgets_in: &'static [u8],
     /// Maximum number of members that are removed, running or powered off for good.
     pub removals: u8,
-    /// True if the limit can be divided between hosts.
-    pub is_divisible: bool,
     /// True if writes to ZooKeeper may have unknown outcomes.
     pub unknown_outcomes: bool,
     /// True if non-members ask to join.
@@ -210,7 +208,6 @@ impl Scope {
         }],
         forgets_in: &[],
         removals: 0,
-        is_divisible: false,
         unknown_outcomes: false,
         joins: false,
         promises_early: false,
@@ -255,7 +252,6 @@ impl Scope {
             id: LIMIT,
             revision: Revision(terms.scale.fraction_bits.into()),
             floor: amount(terms.floor, terms.scale),
-            is_divisible: self.is_divisible,
             ..Limit::strict("", terms.scale, amount(terms.budget, terms.scale))
         }
     }

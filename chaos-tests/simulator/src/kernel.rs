@@ -106,7 +106,8 @@ impl Bucket {
         install(self.memory(), &mut request, now.0)
     }
 
-    fn grant(&mut self, grant: Grant, now: Nanos) -> InstallStatus {
+    /// Installs a grant, and adds `unspent` units.
+    fn grant(&mut self, grant: Grant, unspent: u64, now: Nanos) -> InstallStatus {
         self.request(
             InstallRequest {
                 operation: Operation::Grant as u16,
@@ -115,6 +116,7 @@ impl Bucket {
                 floor_multiplier: multiplier(grant.floor.rate.0),
                 floor_burst: grant.floor.burst.0,
                 expires_ns: grant.expires.0,
+                unspent: unspent.min(grant.amount.burst.0),
                 ..InstallRequest::default()
             },
             now,
@@ -214,7 +216,7 @@ impl Kernel {
             .buckets
             .entry(grant.limit)
             .or_insert_with(|| Bucket::new(grant.limit, now));
-        let is_installed = match bucket.grant(grant, now) {
+        let is_installed = match bucket.grant(grant, 0, now) {
             InstallStatus::Installed | InstallStatus::Renewed => true,
             InstallStatus::Expired => false,
             status => unreachable!("unexpected status {status:?}"),
@@ -235,6 +237,19 @@ impl Kernel {
             }
         }
         is_installed
+    }
+
+    /// Returns the units that are left in the bucket of a limit.
+    pub fn unspent(&mut self, limit: LimitId, now: Nanos) -> u64 {
+        let bucket = self.buckets.get_mut(&limit);
+        bucket.map_or(0, |bucket| bucket.left(now, None).0)
+    }
+
+    /// Adds units to the bucket of a limit, as far as its burst has room.
+    pub fn add(&mut self, limit: LimitId, units: u64, now: Nanos) {
+        if let Some(bucket) = self.buckets.get_mut(&limit) {
+            bucket.grant(bucket.grant, units, now);
+        }
     }
 
     /// Gives the bucket of a key another grant, in any units. The key keeps the part of its burst that is left; a

@@ -33,7 +33,7 @@ pub fn keyed_limits(hosts: usize, places: usize, scale: Scale) -> Vec<Limit> {
             revision: Revision(u32::from(scale.fraction_bits)),
             budget,
             smallest_burst: Units(1 << scale.fraction_bits),
-            ..limit(name, rate, burst, cold, false)
+            ..limit(name, rate, burst, cold)
         }
     };
     vec![

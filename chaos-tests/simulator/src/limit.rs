@@ -10,10 +10,9 @@ pub const FINEST: Scale = Scale { fraction_bits: 12 };
 
 /// Returns a strict limit with `rate` tokens a second, `burst` tokens, and a floor.
 #[must_use]
-pub fn limit(name: &str, rate: u64, burst: u64, floor: Amount, is_divisible: bool) -> Limit {
+pub fn limit(name: &str, rate: u64, burst: u64, floor: Amount) -> Limit {
     Limit {
         floor,
-        is_divisible,
         ..Limit::strict(name, SCALE, amount(rate, burst))
     }
 }

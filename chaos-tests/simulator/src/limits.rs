@@ -52,7 +52,7 @@ impl Policies {
     /// leave `spares` hosts without room: in the first policy only, or in all.
     #[must_use]
     pub fn new(hosts: usize, slow: bool, keys: bool, spares: usize, has_room_later: bool) -> Self {
-        let narrow = if slow { (1, 2) } else { (50, 20) };
+        let narrow = if slow { (1, 2) } else { (50, 2) };
         let chapters = POLICY_SETTINGS.iter();
         let policies = chapters.map(|settings| policy(hosts, narrow, settings, keys));
         let with_keys = |(number, policy): (usize, Policy)| {
@@ -113,7 +113,7 @@ impl Policies {
         };
         let limit = Limit {
             prefers_known: true,
-            ..limit("known", rate, rate / 10, floor, true)
+            ..limit("known", rate, rate / 10, floor)
         };
         let policy = Policy {
             fleet: FleetSettings {
@@ -163,8 +163,8 @@ impl Policies {
     }
 }
 
-/// Returns a policy with three limits: one with floors, one that closes without a grant, and one that is too
-/// small to divide.
+/// Returns a policy with three limits: one with floors, one that closes without a grant, and one at which
+/// hosts take turns.
 fn policy(hosts: usize, narrow: (u64, u64), settings: &PolicySettings, keys: bool) -> Policy {
     let members = (hosts as u64 + 8).next_power_of_two();
     let wide = 1_000 * hosts as u64;
@@ -178,12 +178,12 @@ fn policy(hosts: usize, narrow: (u64, u64), settings: &PolicySettings, keys: boo
     };
     let closed = Limit {
         on_expiry: OnExpiry::Closed,
-        ..limit("shut", 300 * hosts as u64, 4 * members, Amount::ZERO, true)
+        ..limit("shut", 300 * hosts as u64, 4 * members, Amount::ZERO)
     };
     let mut limits = vec![
-        limit("wide", wide, 20 * members, floor, true),
+        limit("wide", wide, 20 * members, floor),
         closed,
-        limit("narrow", narrow.0, narrow.1, Amount::ZERO, false),
+        limit("narrow", narrow.0, narrow.1, Amount::ZERO),
     ];
     if keys {
         limits.push(elastic(hosts as u64, 4 * members, floor));
@@ -224,7 +224,7 @@ fn policy(hosts: usize, narrow: (u64, u64), settings: &PolicySettings, keys: boo
 
 /// Returns an elastic limit of 1,000 tokens a second for each host, with a tenth of that as excess.
 fn elastic(hosts: u64, burst: u64, floor: Amount) -> Limit {
-    let strict = limit("lent", 1_000 * hosts, burst + 100 * hosts, floor, true);
+    let strict = limit("lent", 1_000 * hosts, burst + 100 * hosts, floor);
     Limit {
         promise: Promise::Elastic,
         excess: Some(PartsPerMillion(100_000)),

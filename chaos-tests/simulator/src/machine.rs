@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use weir_coord_core::{
     follower::Grant,
-    host::{self, Preparation, SavedFloor},
+    host::{self, FirstGrant, Preparation, SavedFloor},
     member::Memory,
 };
-use weir_model::{Amount, HotKey, Limit, LimitId, Nanos, PolicyDocument, Term};
+use weir_model::{Amount, FirstTokens, HotKey, Limit, LimitId, Nanos, PolicyDocument, Term};
 
 use crate::{
     disk::Disk,
@@ -180,6 +180,22 @@ impl Machine {
         self.now < self.out_of_memory_until
     }
 
+    fn start_bucket(&mut self, limit: &Limit, first: Option<&FirstGrant>) {
+        let before = self.active.policy.limit(limit.id);
+        let unspent = self.kernel.unspent(limit.id, self.now);
+        let unspent = before.map_or(0, |before| before.scale.convert(unspent, limit.scale));
+        self.kernel.renew(limit.id, self.now);
+        if let Some(FirstGrant { grant, tokens }) = first
+            && self.kernel.install(*grant, self.now)
+        {
+            let units = match tokens {
+                FirstTokens::Full => u64::MAX,
+                FirstTokens::Copied | FirstTokens::Moved => unspent,
+            };
+            self.kernel.add(limit.id, units, self.now);
+        }
+    }
+
     fn has_bucket(&self, limit: &Limit) -> bool {
         let before = self.active.policy.limit(limit.id);
         before.is_some_and(|before| before.revision == limit.revision)
@@ -200,6 +216,12 @@ impl host::Host for Machine {
             return None;
         }
         Some(self.install_all(grants))
+    }
+
+    fn fill(&mut self, limits: &[LimitId]) {
+        for limit in limits {
+            self.kernel.add(*limit, u64::MAX, self.now);
+        }
     }
 
     fn hot_keys(&self) -> Vec<HotKey> {
@@ -232,13 +254,13 @@ impl host::Host for Machine {
         }
     }
 
-    /// A limit with other units gets an empty bucket. A hot key with other units becomes hot again with its next
+    /// A limit with other units gets a new bucket. A hot key with other units becomes hot again with its next
     /// grant.
-    fn activate(&mut self, next: &PolicyDocument) -> bool {
+    fn activate(&mut self, next: &PolicyDocument, first: &[FirstGrant]) -> bool {
         let limits = &next.policy.limits;
         for limit in limits.iter().filter(|limit| limit.is_leased()) {
             if !self.has_bucket(limit) {
-                self.kernel.renew(limit.id, self.now);
+                self.start_bucket(limit, first.iter().find(|one| one.grant.limit == limit.id));
             }
         }
         let revision = |document: &PolicyDocument, limit| {

@@ -103,17 +103,17 @@ fn grants_are_renewed_where_a_round_trip_takes_longer_than_a_tick() {
     }
 }
 
-/// A limit that is too small to divide goes to the host with the traffic.
+/// A burst of two packets serves two of three hosts at a time.
 /// Guarantee 2.
 #[test]
-fn a_limit_that_moves_whole_is_on_one_host() {
+fn a_small_burst_is_on_as_many_hosts_as_it_has_packets() {
     let mut world = steady(17, 3);
     world.run_until_ms(8_000);
     let rates: Vec<f64> = (0..3).map(|host| world.rate(2, host)).collect();
     assert!((rates.iter().sum::<f64>() - 50.0).abs() < 0.1, "{rates:?}");
     assert_eq!(
         rates.iter().filter(|rate| **rate > 0.0).count(),
-        1,
+        2,
         "{rates:?}"
     );
 }

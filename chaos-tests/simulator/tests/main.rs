@@ -2,6 +2,7 @@
 
 mod busy_leader;
 mod calm;
+mod defaults;
 mod floods;
 mod gates;
 mod kept;

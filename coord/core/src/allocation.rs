@@ -2,6 +2,7 @@
 //! steps that the ledger allows.
 
 use alloc::vec::Vec;
+use core::cmp::Reverse;
 
 use weir_model::{Amount, Limit, Units, UnitsPerSecond};
 
@@ -32,6 +33,8 @@ pub struct AllocationInput<'b> {
     pub usual: UnitsPerSecond,
     /// The floor that the roster reserves for it. No proposal has a larger one.
     pub reserved: Amount,
+    /// False while it waits for its turn, since the burst lacks a packet for each member.
+    pub has_turn: bool,
     /// The amounts that it may hold, from the ledger.
     pub holding: &'b Holding,
 }
@@ -56,19 +59,62 @@ pub fn targets(
     let present: Amount = inputs.iter().map(|input| input.holding.envelope).sum();
     let absent = totals.total.saturating_sub(present);
     let budget = budget.saturating_sub(absent);
-    if limit.is_divisible && !lacks_burst(limit, budget, inputs.len()) {
-        divided(limit, budget, inputs, totals)
-    } else {
-        whole(limit, budget, inputs)
+    let places = places(limit, budget);
+    if inputs.len() <= places && inputs.iter().all(|input| input.has_turn) {
+        return divided(limit, budget, inputs, totals);
     }
+    let served = served(limit, inputs, places);
+    let few: Vec<AllocationInput<'_>> = served.iter().map(|index| inputs[*index]).collect();
+    let mut targets = alloc::vec![Amount::ZERO; inputs.len()];
+    for (index, target) in served.iter().zip(divided(limit, budget, &few, totals)) {
+        targets[*index] = target;
+    }
+    targets
 }
 
-/// Returns true if the burst is too small to admit a packet on every host. With reserved floors it
-/// always suffices. Without floors, there may be more hosts than the policy's `max_members`, or
-/// absent hosts may hold much of the burst.
-fn lacks_burst(limit: &Limit, budget: Amount, members: usize) -> bool {
-    let least = limit.smallest_burst.0.saturating_mul(members as u64);
-    limit.floor == Amount::ZERO && least > budget.burst.0
+/// Returns the number of hosts to which a budget can give the burst for a packet. With floors it suffices for all.
+pub(crate) fn places(limit: &Limit, budget: Amount) -> usize {
+    let packets = budget.burst.0.checked_div(limit.smallest_burst.0);
+    let packets = packets.filter(|_| limit.floor == Amount::ZERO);
+    packets.map_or(usize::MAX, |packets| {
+        usize::try_from(packets).unwrap_or(usize::MAX)
+    })
+}
+
+/// Returns the indexes of the hosts that get a share. While absent hosts or other regions hold a part of the burst,
+/// there are fewer places than turns. Hosts with traffic come first then, and among them those that have a place.
+fn served(limit: &Limit, inputs: &[AllocationInput<'_>], places: usize) -> Vec<usize> {
+    let mut served = Vec::from_iter((0..inputs.len()).filter(|index| inputs[*index].has_turn));
+    served.sort_by_key(|index| {
+        let input = &inputs[*index];
+        let has_place = input.holding.latest.amount.burst >= limit.smallest_burst;
+        Reverse((input.demand.0 > 0, has_place, input.demand))
+    });
+    served.truncate(places);
+    served.sort_unstable();
+    served
+}
+
+/// The burst for each host, in largest packets, below which random arrivals need more rate than their average.
+const SMOOTHING_PACKETS: u64 = 8;
+/// The multiple of its demand that a host then gets, if there is room.
+const UNSMOOTHED_FACTOR: u64 = 16;
+
+/// Raises the demands of a limit with a small burst, as long as half of the budget remains for all hosts alike.
+fn allow_for_random_arrivals(limit: &Limit, budget: Amount, requests: &mut [ShareRequest]) {
+    let packets = SMOOTHING_PACKETS * requests.len() as u64;
+    if limit.id.is_key() || budget.burst.0 >= limit.smallest_burst.0.saturating_mul(packets) {
+        return;
+    }
+    let wanted: u128 = requests.iter().map(|one| u128::from(one.demand)).sum();
+    let raised = (wanted * u128::from(UNSMOOTHED_FACTOR)).min(u128::from(budget.rate.0 / 2));
+    if raised > wanted {
+        for request in requests {
+            // At most the budget, so the conversion cannot fail.
+            let demand = u128::from(request.demand) * raised / wanted;
+            request.demand = u64::try_from(demand).unwrap_or(request.demand);
+        }
+    }
 }
 
 fn divided(
@@ -85,6 +131,7 @@ fn divided(
             floor: limit.floor.rate.0,
         })
         .collect();
+    allow_for_random_arrivals(limit, budget, &mut requests);
     if limit.prefers_known {
         let usual_rates = inputs.iter().map(|input| input.usual.0);
         usual::raise_floors(budget.rate.0, &mut requests, usual_rates);
@@ -183,9 +230,8 @@ fn keep_close_shares(
     }
 }
 
-/// Returns the rates with their bursts: the floor burst for each member, and the rest in proportion
-/// to the rates. A limit without floors also has to give every member the burst for a packet, or a
-/// small rate could never be used.
+/// Returns the rates with their bursts: the [least burst](least_burst) or that of the floor for each
+/// member, and the rest in proportion to the rates.
 fn with_bursts(limit: &Limit, budget: Amount, rates: &[u64]) -> Vec<Amount> {
     let base = limit
         .floor
@@ -214,13 +260,25 @@ fn with_bursts(limit: &Limit, budget: Amount, rates: &[u64]) -> Vec<Amount> {
         .collect()
 }
 
-/// Returns the burst that each host needs, however small its share.
+/// The seconds of the rate up to which a burst follows the traffic. A host loses the tokens of the burst that it gives
+/// up, and the rest of a larger one would take too long to fill elsewhere.
+const MOVING_BURST_SECONDS: u64 = 10;
+
+/// Returns the burst that each host gets however small its share. Without a packet, a small rate could never be used. A
+/// hot key arrives at few hosts, so the others get no more than that.
 fn least_burst(limit: &Limit, budget: Amount, hosts: usize) -> Units {
+    let packet = limit.smallest_burst.0;
+    if limit.id.is_key() {
+        return limit.smallest_burst;
+    }
+    let of_each = |burst: u64| burst / hosts.max(1) as u64;
+    let packets = of_each(budget.burst.0).checked_div(packet).unwrap_or(1);
+    let moving = limit.budget.rate.0.saturating_mul(MOVING_BURST_SECONDS);
+    let least = (packet * packets.clamp(1, Limit::PACKETS_OF_MEMBER))
+        .max(of_each(budget.burst.0.saturating_sub(moving)));
     match limit.prefers_known {
-        true => limit
-            .smallest_burst
-            .max(Units(usual::least_burst(limit, budget, hosts))),
-        false => limit.smallest_burst,
+        true => Units(least.max(usual::least_burst(limit, budget, hosts))),
+        false => Units(least),
     }
 }
 
@@ -253,33 +311,6 @@ fn is_settled(
         }
     }
     all_held.fits(budget)
-}
-
-/// The part of the largest demand below which a host loses an indivisible limit. With less demand
-/// than that, most of the traffic would wait on other hosts.
-const KEEPING_DIVISOR: u64 = 4;
-
-/// Assigns the whole budget to one node: the current holder while its demand is sufficient,
-/// otherwise the node with the largest demand.
-fn whole(limit: &Limit, budget: Amount, inputs: &[AllocationInput<'_>]) -> Vec<Amount> {
-    let by_demand = |index: &usize| (inputs[*index].demand, core::cmp::Reverse(*index));
-    let hungriest = (0..inputs.len()).max_by_key(by_demand);
-    let enough = hungriest.map_or(0, |index| inputs[index].demand.0 / KEEPING_DIVISOR);
-    let keeps = inputs.iter().position(|input| {
-        input.demand.0 > 0
-            && input.demand.0 >= enough
-            && input.holding.latest.amount.burst >= limit.smallest_burst
-    });
-    let holder = keeps.or(hungriest);
-    (0..inputs.len())
-        .map(|index| {
-            if Some(index) == holder {
-                budget
-            } else {
-                Amount::ZERO
-            }
-        })
-        .collect()
 }
 
 /// The capacity of a bucket. There may be more to divide: the excess of a hot key is added to a

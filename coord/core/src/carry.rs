@@ -1,6 +1,6 @@
 //! Conversion of a lease when another policy changes the units of its limit.
 //!
-//! A limit with changed units gets a new, empty bucket without a grant. Without this conversion
+//! A limit with changed units gets a new bucket. Without this conversion
 //! every host would have its floor only until the next commit, each time a rate is halved.
 //!
 //! The conversion is safe, because the leader's ledger already covers it. The ledger keeps the
@@ -62,9 +62,17 @@ pub fn rescale_lease(
             after.budget.burst.0,
         )),
     };
+    // A small part of a lowered burst could be less than a packet, which only a written `strict` has to accept.
+    let packets = Amount {
+        burst: after.sufficient_burst(u32::from(!after.is_exact)),
+        ..Amount::ZERO
+    };
     Some(Grant {
         limit: after.id,
-        amount: amount.min(in_new_units(held.amount)).max(floor),
+        amount: amount
+            .max(packets)
+            .min(in_new_units(held.amount))
+            .max(floor),
         floor,
         expires: held.expires,
     })

@@ -87,8 +87,10 @@ impl Meter {
         };
         let Some(last) = self.last.replace(now) else {
             // The held rate is the only available estimate; a lower one would take budget away on a
-            // guess.
-            self.rates.demand = report.held.rate;
+            // guess. A limit that has never had traffic needs no estimate.
+            if report.offered > 0 {
+                self.rates.demand = report.held.rate;
+            }
             return;
         };
         let restarted = now.offered < last.offered || now.admitted < last.admitted;
@@ -170,6 +172,21 @@ impl Meter {
             .unusable
             .saturating_add(growth as u64)
             .min(dropped_elsewhere);
+    }
+
+    /// Converts the rates to the units of another policy.
+    pub fn rescale(&mut self, from: Scale, to: Scale) {
+        let rates = &mut self.rates;
+        for rate in [
+            &mut rates.offered.0,
+            &mut rates.arrived.0,
+            &mut rates.admitted.0,
+            &mut rates.dropped.0,
+            &mut rates.demand.0,
+            &mut self.unusable,
+        ] {
+            *rate = from.convert(*rate, to);
+        }
     }
 
     /// Returns the rates between the two latest reports. Before the second report, only `demand` is

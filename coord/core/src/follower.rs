@@ -248,6 +248,13 @@ impl Follower {
         self.borrowed.0
     }
 
+    /// Returns the latest proposal, also while its policy is being activated.
+    #[must_use]
+    pub fn proposal(&self) -> Option<&Propose> {
+        let taken = self.proposed.as_ref().map(|proposed| &proposed.message);
+        self.awaiting.as_ref().or(taken)
+    }
+
     /// Returns the floor that the kernel holds of a limit.
     #[must_use]
     pub fn floor(&self, limit: LimitId) -> Amount {

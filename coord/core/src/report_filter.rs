@@ -122,8 +122,11 @@ impl ReportFilter {
             || (is_dropping && has_changed(row.held.rate.0, sent.row.held.rate.0));
         // Drops raise the demand, so the first and the last drop must be sent.
         let was_dropping = sent.meter.rates().dropped.0 > 0;
-        let is_expected =
-            is_dropping == was_dropping && sent.meter.predicts(at, at - before, row, SCALE);
+        // So must the first packet of an idle host, whose small share may not last for a fourth.
+        let has_woken = sent.meter.rates().offered.0 == 0 && row.offered > sent.row.offered;
+        let is_expected = is_dropping == was_dropping
+            && !has_woken
+            && sent.meter.predicts(at, at - before, row, SCALE);
         if is_expected && !has_changes {
             return false;
         }

@@ -26,6 +26,7 @@ fn inputs(demands: &[u64]) -> Vec<AllocationInput<'static>> {
             rate: UnitsPerSecond(u64::MAX),
             burst: Units(u64::MAX),
         },
+        has_turn: true,
         holding: &Holding::NOTHING,
     };
     demands.iter().map(input).collect()
@@ -70,12 +71,13 @@ fn every_member_of_a_closed_limit_has_room_for_a_packet() {
 
 /// With more members than the burst has packets, no member gets a burst too small for a packet.
 #[test]
-fn a_burst_too_small_for_all_members_goes_to_one() {
-    let limit = closed("shut", 10_000, 8);
-    let entries = divided(&limit, &[5, 5, 5, 5, 5, 5, 5, 5, 1_000_000]);
-    let (holder, others) = entries.split_last().unwrap();
-    assert_eq!(holder.amount, limit.budget);
-    assert!(others.iter().all(|entry| entry.amount == Amount::ZERO));
+fn a_burst_too_small_for_all_members_goes_to_those_with_most_traffic() {
+    let limit = closed("shut", 10_000, 3);
+    let entries = divided(&limit, &[0, 900, 5, 0, 40, 1_000_000]);
+    let bursts = Vec::from_iter(entries.iter().map(|entry| entry.amount.burst.0 >> 10));
+    assert_eq!(bursts, [0, 1, 0, 0, 1, 1]);
+    let sum: Amount = entries.iter().map(|entry| entry.amount).sum();
+    assert!(sum.fits(limit.budget) && sum.rate.0 >> 10 > 9_900);
 }
 
 #[test]

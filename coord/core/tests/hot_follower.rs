@@ -52,6 +52,7 @@ fn round(follower: &mut Follower, generation: u64, hot: Option<Vec<HotKey>>) -> 
         position,
         leader: NodeId::from_u128(2),
         policy: PolicyVersion(1),
+        replaced: None,
         anchor: Timestamp {
             incarnation: Incarnation(1),
             at: NOW,

@@ -73,6 +73,7 @@ fn empty_proposal() -> Propose {
         position: ProposalId::default(),
         leader: id(2),
         policy: PolicyVersion(0),
+        replaced: None,
         anchor: Timestamp::default(),
         lease: Duration::ZERO,
         membership: None,

@@ -40,6 +40,7 @@ use crate::{
 /// Applies a file.
 pub(super) fn run(cli: &Cli, arguments: &Apply) -> anyhow::Result<ExitCode> {
     let request = v1::ApplyRequest {
+        is_stored: false,
         document: String::new(),
         dry_run: arguments.dry_run,
         expected_version: arguments.expected_version,

@@ -511,7 +511,7 @@ impl Row {
             rate: limit.scale.tokens_per_second(amount.rate),
             burst: limit.scale.tokens(amount.burst),
         };
-        let has_floors = limit.is_divisible && limit.on_expiry != OnExpiry::Closed;
+        let has_floors = limit.is_leased() && limit.floor != Amount::ZERO;
         let floor_rate = limit.scale.tokens_per_second(limit.floor.rate);
         let KeyRow { rate, burst } = tokens(limit.budget);
         let lent = limit.scale.tokens(limit.elastic_burst());

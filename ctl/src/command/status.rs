@@ -254,18 +254,10 @@ fn leader(status: &Status) -> String {
             named(&leader.name, &leader.address),
             status.term
         ),
-        (None, Some(_))
-            if status
-                .limits
-                .iter()
-                .any(|limit| limit.nodes_on_kept_share > 0) =>
-        {
-            format!(
-                "none, term {}: nodes go on with their kept shares, or fall to their floors",
-                status.term
-            )
-        }
-        (None, Some(_)) => format!("none, term {}: nodes fall to their floors", status.term),
+        (None, Some(_)) => format!(
+            "none, term {}: nodes go on with their kept shares, or fall to their floors",
+            status.term
+        ),
         (None, None) => String::from("this host alone"),
     }
 }

@@ -23,6 +23,7 @@ pub(super) fn of_fleet(
             .has_unreadable_requests
             .then(|| unreadable_requests(status)),
         broken.map(broken_promise).next(),
+        (status.limits.iter().filter(|limit| limit.takes_turns)).find_map(short_burst),
         is_outside(status).then(|| "this host is no member of the fleet: it is still joining, or was removed and joins again when weir-node restarts".to_owned()),
         (!status.waiting.is_empty()).then(|| full_roster(status)),
         of_gates,
@@ -36,6 +37,33 @@ pub(super) fn of_fleet(
         .chain(open_interfaces(status))
         .chain(super::rejected::of_node(status))
         .collect()
+}
+
+/// Returns the warnings about limits that will drop traffic within their rates.
+pub(super) fn of_limits(status: &v1::StatusReply) -> Vec<String> {
+    let lacking = status.limits.iter().filter(|one| one.lacks_default_keep);
+    let old = join_names(lacking.map(|limit| limit.name.as_str())).map(|names| {
+        format!(
+            "the stored revision gives {names} the default of an earlier release, under which a host without a \
+             grant can drop packets within the rate; run `weir apply FILE` again to let it keep its share"
+        )
+    });
+    let calm = status.limits.iter().filter(|limit| !limit.takes_turns);
+    old.into_iter()
+        .chain(calm.filter_map(short_burst).next())
+        .collect()
+}
+
+fn short_burst(limit: &v1::LimitStatus) -> Option<String> {
+    let effect = match limit.takes_turns {
+        true => "the hosts with traffic, so they take turns and drop packets within the rate",
+        false => "all members, so an idle host may drop its first packets",
+    };
+    let unit = limit.unit().name().unwrap_or("tokens");
+    Some(format!(
+        "the burst of {} is too small for {effect}; write `burst = \"{} {unit}\"`, or leave it out",
+        limit.name, limit.burst_to_write?
+    ))
 }
 
 /// Returns true if a leader works without the answering host, although its roster has room.
@@ -281,6 +309,27 @@ mod tests {
             })
             .contains("ZooKeeper")
         );
+    }
+
+    #[test]
+    fn a_small_burst_is_a_problem_only_while_hosts_take_turns() {
+        let with_turns = |takes_turns| v1::StatusReply {
+            limits: vec![v1::LimitStatus {
+                name: "dns".to_owned(),
+                unit: v1::Unit::Packets.into(),
+                promise_kept: true,
+                burst_to_write: Some(9),
+                takes_turns,
+                ..v1::LimitStatus::default()
+            }],
+            ..fleet(2)
+        };
+        for (takes_turns, counts) in [(true, [1, 0]), (false, [0, 1])] {
+            let status = with_turns(takes_turns);
+            let lines = [of_fleet(&status, None, 0), of_limits(&status)];
+            assert_eq!(lines.each_ref().map(Vec::len), counts);
+            assert!(lines.concat()[0].contains("write `burst = \"9 packets\"`"));
+        }
     }
 
     #[test]

@@ -147,7 +147,7 @@ impl Status {
         Self {
             lists: ListProblems::among(&reply.members),
             problems: problems::of_fleet(&reply, of_gates, now_s),
-            warnings: health::warnings(&reply, now_s),
+            warnings: [problems::of_limits(&reply), health::warnings(&reply, now_s)].concat(),
             requests_version: reply.requests_version.filter(|version| *version > 0),
             fleet_id: Some(reply.fleet_id).filter(|id| !id.is_empty()),
             node: Node::of(reply.node),

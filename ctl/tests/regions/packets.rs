@@ -78,10 +78,10 @@ fn every_revision_has_the_present_portion() {
     world
         .apply(
             "eu",
-            &limits(10).replace("1000 packets\"", "255 packets\""),
+            &limits(10).replace("1000 packets\"", "3 packets\""),
             &[],
         )
-        .fails_with("burst = \"256 packets\"");
+        .fails_with("burst = \"4 packets\"");
     world.apply("us", &limits(10), &[]).text();
     world
         .apply("us", &limits(100), &[])

@@ -33,7 +33,7 @@ const PACKETS: &str = "version = 2
 name = 'dns'
 proto = 'udp'
 rate = '9k packets/s'
-burst = '100 packets'
+burst = '1 packet'
 scope = 'world'
 ";
 
@@ -73,7 +73,7 @@ fn check_takes_the_portions_from_a_regions_file_among_its_files() {
     ];
     check("world narrow").expect(0, &both);
     check("costly world").expect(1, &["costly:17:8: error", "`burst = \"300 requests\"`"]);
-    check("world limits").expect(1, &["limits:6:9: error", "`burst = \"256 packets\"`"]);
+    check("world limits").expect(1, &["limits:6:9: error", "`burst = \"4 packets\"`"]);
     check("world world").expect(2, &["a second regions file"]);
 
     check("costly").expect(0, &["costly:9:9: note", "costly:17:8: warning", "need 150"]);
@@ -127,7 +127,7 @@ fn commands_in_a_world_name_small_limits_and_changed_scopes() {
 
     world
         .apply("eu", PACKETS, &[])
-        .expect(1, &["`burst = \"256 packets\"`"]);
+        .expect(1, &["`burst = \"4 packets\"`"]);
     for (file, name) in [(&*costly, "site"), (PACKETS, "dns")] {
         let last = &file[file.rfind("[[limit]]").unwrap()..];
         let copies = (0..63).map(|number| {
@@ -141,7 +141,7 @@ last.replace(name, &format!("{name}-{number}")) + &own
             .apply("eu", &format!("{file}{}", String::from_iter(copies)), &[])
             .expect(1, &["`burst = ", "further errors"]);
     }
-    let packets = PACKETS.replace("100", "256");
+    let packets = PACKETS.replace("1 packet", "4 packets");
     world.apply("eu", &packets, &[]).text();
     world
         .apply("eu", &packets.replace("world", "fleet"), &["--dry-run"])
@@ -149,5 +149,5 @@ last.replace(name, &format!("{name}-{number}")) + &own
 
     world
         .apply("us", &uneven, &[])
-        .expect(1, &["`burst = \"640 packets\"`"]);
+        .expect(1, &["`burst = \"10 packets\"`"]);
 }

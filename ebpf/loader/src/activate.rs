@@ -6,7 +6,7 @@
 //! policy stays active.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     sync::atomic::{Ordering, fence},
 };
 
@@ -41,9 +41,16 @@ pub struct PreparedTables {
     pub(crate) buckets: Vec<Bucket>,
 }
 
+impl PreparedTables {
+    pub(crate) fn by_limit(&self) -> BTreeMap<LimitId, Bucket> {
+        let buckets = self.buckets.iter().copied();
+        self.limits.iter().copied().zip(buckets).collect()
+    }
+}
+
 impl Dataplane {
-    /// Activates a policy. Limits that the previous policy had as well keep their buckets; new ones start
-    /// empty, without grant and floor. [`Promise::Local`] limits get a grant without an expiry.
+    /// Activates a policy. Limits that the previous policy had as well keep their counters, and their buckets unless
+    /// the revision has changed. New buckets start empty, without grant and floor. [`Promise::Local`] limits get a grant without an expiry.
     ///
     /// # Errors
     ///
@@ -127,6 +134,7 @@ impl Dataplane {
         version: PolicyVersion,
     ) -> Result<PreparedTables, DataplaneError> {
         let mut tables = compile(policy, self.capacity())?;
+        self.choose_key_seeds(&mut tables)?;
         let (recipe, source_sets) = Recipe::of(policy, lists)?;
         for ((.., rule), source_set) in tables.rules.iter_mut().zip(source_sets) {
             rule.source_set = source_set;
@@ -191,11 +199,11 @@ impl Dataplane {
 
     /// Switches all packets to the other side.
     pub(crate) fn switch_sides(&mut self, prepared: PreparedTables) -> Result<(), DataplaneError> {
+        let buckets = prepared.by_limit();
         let PreparedTables {
             version,
-            limits,
             bans_pass_replies,
-            buckets,
+            ..
         } = prepared;
         self.maps.index.switch(|switches| {
             switches.ban_maps &= !Switches::BANS_PASS_REPLIES;
@@ -207,10 +215,16 @@ impl Dataplane {
         });
         self.set_generation(self.generation.wrapping_add(1))?;
         self.version = version;
-        self.slots
-            .activate(limits.into_iter().zip(buckets).collect());
+        let former = self.slots.activate(buckets);
 
         sys::wait_for_packets();
+        for (limit, former) in former {
+            if let Some(active) = self.slots.find(limit).filter(|active| *active != former)
+                && let Err(error) = self.inherit_counters(former, active)
+            {
+                warn!(%error, %limit, "could not keep the counters of a changed limit");
+            }
+        }
         // The policy is active. If the previous one cannot be cleared now, the next preparation does it.
         let side = self.unused_side();
         if let Err(error) = self.prefixes.release(side).and(self.clear(side)) {
@@ -357,12 +371,7 @@ impl Dataplane {
             .zip(buckets)
             .filter(|(limit, _)| limit.promise == Promise::Local && limit.per.is_none())
             .map(|(limit, bucket)| {
-                let target = Target {
-                    limit: limit.id,
-                    revision: bucket.revision,
-                    slot: bucket.slot,
-                };
-                target.grant(limit.budget, limit.budget, Nanos::NEVER)
+                Target::of(limit.id, *bucket).grant(limit.budget, limit.budget, Nanos::NEVER)
             })
             .collect::<Result<_, DataplaneError>>()?;
         expect(

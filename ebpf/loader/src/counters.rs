@@ -9,6 +9,7 @@ use weir_model::LimitId;
 use crate::{
     error::{DataplaneError, map_error},
     maps::Maps,
+    typed::Raw,
 };
 
 /// All counters at one moment. Packets continue to arrive during the reading, so sums may differ by a few
@@ -26,7 +27,7 @@ pub struct Counters {
 pub struct LimitCount {
     /// The limit.
     pub limit: LimitId,
-    /// Counters by result, since the limit's bucket was created.
+    /// Counters by result, since the limit was created.
     pub counters: LimitCounters,
 }
 
@@ -110,7 +111,7 @@ const fn minus(whole: TokenTally, part: TokenTally) -> TokenTally {
     }
 }
 
-/// The counters of former layouts, which do not change any more.
+/// The counters of former layouts and of former buckets, which do not change any more.
 #[derive(Debug, Default)]
 pub(crate) struct Inherited {
     totals: Totals,
@@ -136,6 +137,18 @@ impl Inherited {
 
     pub(crate) fn of(&self, slot: u32) -> Option<&LimitCounters> {
         self.limits.get(&slot)
+    }
+
+    pub(crate) fn set(
+        &mut self,
+        kernel: &mut Maps,
+        slot: u32,
+        counters: LimitCounters,
+    ) -> Result<(), DataplaneError> {
+        let inserted = kernel.inherited_counters.insert(slot, Raw(counters), 0);
+        inserted.map_err(map_error(maps::INHERITED_COUNTERS))?;
+        self.limits.insert(slot, counters);
+        Ok(())
     }
 
     /// Clears the counters of a slot that gets another limit.

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, io, os::fd::BorrowedFd};
 
 use aya::maps::{Array, MapData};
-use weir_abi::{KeyLine, Rule, Totals, maps as names};
+use weir_abi::{KeyLine, LimitCounters, Rule, Totals, maps as names};
 use weir_model::{LimitId, Nanos, PolicyVersion};
 
 use crate::{
@@ -242,13 +242,19 @@ impl Dataplane {
         let places = places.filter_map(|(place, bucket)| Some((place, bucket?.slot)));
         let (places, slots): (Vec<usize>, Vec<u32>) = places.unzip();
         let mut counted = vec![None; limits.len()];
-        let read = self.maps.counts.read(&slots, |index, of_cpus| {
+        for (place, counters) in places.into_iter().zip(self.count_slots(&slots)?) {
+            let limit = limits[place];
+            counted[place] = Some(LimitCount { limit, counters });
+        }
+        Ok(counted)
+    }
+
+    /// Returns the counters of each of these slots.
+    pub(crate) fn count_slots(&self, slots: &[u32]) -> Result<Vec<LimitCounters>, DataplaneError> {
+        let mut counted = vec![LimitCounters::default(); slots.len()];
+        let read = self.maps.counts.read(slots, |index, of_cpus| {
             let inherited = self.inherited.of(slots[index]);
-            let place = places[index];
-            counted[place] = Some(LimitCount {
-                limit: limits[place],
-                counters: counters::sum_limit(of_cpus.iter().chain(inherited)),
-            });
+            counted[index] = counters::sum_limit(of_cpus.iter().chain(inherited));
         });
         read.map_err(|source| DataplaneError::System {
             what: "reading counters",

@@ -93,12 +93,7 @@ impl Dataplane {
                 let Some(bucket) = self.bucket(grant.limit) else {
                     return Ok(None);
                 };
-                let target = Target {
-                    limit: grant.limit,
-                    revision: bucket.revision,
-                    slot: bucket.slot,
-                };
-                target
+                Target::of(grant.limit, bucket)
                     .grant(grant.amount, grant.floor, grant.expires)
                     .map(Some)
             })

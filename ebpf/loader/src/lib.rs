@@ -48,6 +48,7 @@ mod requests;
 mod shape;
 mod slots;
 mod splits;
+mod succession;
 mod sys;
 mod tries;
 mod typed;

@@ -46,14 +46,7 @@ impl Maintenance {
             .active()
             .skip(self.next_limit)
             .take(InstallHeader::MAX_COUNT)
-            .map(|(limit, bucket)| {
-                let target = Target {
-                    limit,
-                    revision: bucket.revision,
-                    slot: bucket.slot,
-                };
-                target.request(Operation::Settle)
-            })
+            .map(|(limit, bucket)| Target::of(limit, bucket).request(Operation::Settle))
             .collect();
         self.next_limit = if requests.len() < InstallHeader::MAX_COUNT {
             0

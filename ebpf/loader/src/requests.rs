@@ -6,7 +6,7 @@ use weir_abi::{InstallHeader, InstallRequest, InstallStatus, Operation, bytes_of
 use weir_bucket::multiplier;
 use weir_model::{Amount, LimitId, Nanos, Revision, Units, UnitsPerSecond};
 
-use crate::{error::DataplaneError, sys};
+use crate::{error::DataplaneError, slots::Bucket, sys};
 
 /// The bucket to which a request applies.
 #[derive(Clone, Copy, Debug)]
@@ -17,6 +17,14 @@ pub(crate) struct Target {
 }
 
 impl Target {
+    pub(crate) const fn of(limit: LimitId, bucket: Bucket) -> Self {
+        Self {
+            limit,
+            revision: bucket.revision,
+            slot: bucket.slot,
+        }
+    }
+
     /// Creates a request without a grant.
     pub(crate) fn request(self, operation: Operation) -> InstallRequest {
         InstallRequest {

@@ -1,7 +1,7 @@
 //! The assignment of slots to limits.
 //!
 //! A slot belongs to a limit and its revision until it is needed for another. So a limit that leaves the policy
-//! and returns keeps its bucket, and no policy change refills a bucket.
+//! and returns keeps its bucket.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -116,9 +116,12 @@ impl Slots {
         self.by_owner.insert(owner, slot);
     }
 
-    /// Records the limits of the new active policy.
-    pub(crate) fn activate(&mut self, active: BTreeMap<LimitId, Bucket>) {
-        self.active = active;
+    /// Records the limits of the new active policy, and returns those of the former one.
+    pub(crate) fn activate(
+        &mut self,
+        active: BTreeMap<LimitId, Bucket>,
+    ) -> BTreeMap<LimitId, Bucket> {
+        std::mem::replace(&mut self.active, active)
     }
 }
 

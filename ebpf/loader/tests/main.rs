@@ -20,6 +20,7 @@ mod random;
 mod kernel_arms;
 mod kernel_attach;
 mod kernel_bans;
+mod kernel_changes;
 mod kernel_connections;
 mod kernel_corpus;
 mod kernel_cost;

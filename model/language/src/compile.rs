@@ -40,7 +40,6 @@ pub(super) struct Amounts {
     pub(super) budget: Amount,
     pub(super) floor: Amount,
     pub(super) smallest_burst: Units,
-    pub(super) is_divisible: bool,
     pub(super) excess: Option<PartsPerMillion>,
     pub(super) on_expiry: OnExpiry,
 }
@@ -95,12 +94,12 @@ pub(super) fn compile(terms: &Terms) -> Result<(Amounts, Vec<TermsWarning>), Vec
 
     let smallest_burst = scale.units(least).unwrap_or(Units::MAX);
     let bursts = u128::from(smallest_burst.0) * u128::from(terms.max_members);
-    let is_divisible = terms.is_leased() && bursts <= u128::from(budget.burst.0);
+    let has_floors = bursts <= u128::from(budget.burst.0) && !terms.is_closed();
     let floor = match (terms.per, terms.promise) {
         (Some(_), _) => keyed::amount(terms, budget),
         (None, Promise::Local) => budget,
         (None, _) if terms.outlives_daemon() => budget,
-        (None, _) if is_divisible && !terms.is_closed() => floor(terms, budget, smallest_burst),
+        (None, _) if has_floors => floor(terms, budget, smallest_burst),
         (None, _) => Amount::ZERO,
     };
     let amounts = Amounts {
@@ -109,7 +108,6 @@ pub(super) fn compile(terms: &Terms) -> Result<(Amounts, Vec<TermsWarning>), Vec
         budget,
         floor,
         smallest_burst,
-        is_divisible,
         excess: terms.elastic_excess(),
         on_expiry: terms.on_expiry.unwrap_or_default(),
     };
@@ -126,7 +124,6 @@ pub(super) fn block(terms: &Terms) -> Amounts {
         budget: Amount::ZERO,
         floor: Amount::ZERO,
         smallest_burst: scale.units(terms.least()).unwrap_or(Units::MAX),
-        is_divisible: false,
         excess: None,
         on_expiry: OnExpiry::default(),
     }
@@ -225,7 +222,7 @@ fn floor_error(terms: &Terms, burst_tokens: u64) -> Option<TermsError> {
     )
 }
 
-/// Returns the amount that each member may always spend of a divisible limit: its part of the rate,
+/// Returns the amount that each member may always spend of a limit with floors: its part of the rate,
 /// and a burst for at least one packet. The sum over all members fits, because both conditions hold
 /// for the whole limit.
 fn floor(terms: &Terms, budget: Amount, smallest_burst: Units) -> Amount {
@@ -255,8 +252,8 @@ fn warnings(terms: &Terms, amounts: &Amounts, burst_tokens: u64) -> Vec<TermsWar
 
 fn lease_warning(terms: &Terms, amounts: &Amounts, burst_tokens: u64) -> Option<TermsWarning> {
     let members = terms.max_members;
-    if !amounts.is_divisible {
-        return Some(TermsWarning::MovesWhole {
+    if amounts.floor == Amount::ZERO {
+        return (amounts.on_expiry == OnExpiry::Floor).then_some(TermsWarning::NoFloors {
             burst_tokens,
             members,
             least: terms.least(),
@@ -267,7 +264,7 @@ fn lease_warning(terms: &Terms, amounts: &Amounts, burst_tokens: u64) -> Option<
     let all = u128::from(share.numerator) * u128::from(members);
     let is_much = all * u128::from(MAX_RESERVED_WITHOUT_WARNING.denominator)
         > u128::from(share.denominator) * u128::from(MAX_RESERVED_WITHOUT_WARNING.numerator);
-    (is_much && !terms.is_closed()).then(|| TermsWarning::Stranded {
+    is_much.then(|| TermsWarning::Stranded {
         members,
         percent: percent_of_all(share, members),
     })
@@ -427,13 +424,12 @@ mod tests {
             prop_assert!(floor == Amount::ZERO || floor.burst >= smallest_burst);
             let members = u128::from(terms.max_members);
             let splits = u128::from(smallest_burst.0) * members <= u128::from(budget.burst.0);
-            prop_assert_eq!(amounts.is_divisible, terms.is_leased() && splits);
             if terms.per.is_some() {
                 prop_assert!(floor != Amount::ZERO);
             } else if terms.promise != Promise::Local {
                 prop_assert_eq!(
                     floor == Amount::ZERO,
-                    !amounts.is_divisible || amounts.on_expiry == OnExpiry::Closed
+                    !splits || amounts.on_expiry == OnExpiry::Closed
                 );
             }
             if terms.promise == Promise::Strict || terms.is_leased() {
@@ -493,7 +489,7 @@ mod tests {
     }
 
     #[test]
-    fn a_burst_too_small_to_divide_is_leased_to_one_host() {
+    fn a_burst_too_small_for_max_members_has_no_floors() {
         let (amounts, warnings) = compile(&Terms {
             rate: Rate {
                 cost: Cost::Bits,
@@ -507,7 +503,7 @@ mod tests {
         assert!(
             matches!(
                 warnings[..],
-                [TermsWarning::MovesWhole {
+                [TermsWarning::NoFloors {
                     burst_tokens: 100_000,
                     members: 64,
                     ..

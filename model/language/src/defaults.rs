@@ -1,8 +1,8 @@
-//! The default burst of a limit.
+//! The defaults of a limit: its burst, and its `on_expiry`.
 
 use std::time::Duration;
 
-use weir_model::policy::Cost;
+use weir_model::policy::{Cost, OnExpiry, Promise};
 
 use crate::{
     compile::default_burst_tokens, keyed::MAX_DEBT_NANOS, problem::Diagnostic, quantity::counted,
@@ -20,6 +20,45 @@ const MIN_PACKET_BURST: u64 = 10;
 
 /// Adds defaults to the terms of a limit in a file of this version.
 pub(super) fn completed(text: &LimitText<'_>, terms: Terms, version: u64) -> Terms {
+    with_keep(text, with_burst(text, terms, version))
+}
+
+/// Returns true if `keep` is the default of a limit, and its terms do not have it.
+pub(super) fn lacks_keep(text: &LimitText<'_>, terms: &Terms) -> bool {
+    let has_chosen = text.writes_strict() || terms.on_expiry.is_some() || terms.floor.is_some();
+    terms.promise != Promise::Local && !has_chosen
+}
+
+/// Returns true if the burst of a leased limit is a default, which grows with the members. `terms` are the `written`
+/// ones with their defaults.
+pub(super) fn has_default_burst(written: &Terms, terms: &Terms, version: u64) -> bool {
+    // A stored document of version 1 has some defaults in its text.
+    let is_stored_default = |burst: u64| {
+        terms.on_expiry == Some(OnExpiry::Keep)
+            && terms.rate.cost != Cost::Packets
+            && burst == burst_tokens(terms)
+    };
+    let is_default = match version {
+        1 => terms.burst_tokens.is_none_or(is_stored_default),
+        _ => written.burst_tokens.is_none(),
+    };
+    terms.is_leased() && is_default
+}
+
+/// Writes `keep` into the document, since a stored one without `on_expiry` means `floor`.
+fn with_keep(text: &LimitText<'_>, terms: Terms) -> Terms {
+    let rate = &text.rate.value;
+    if !rate.is_draft() || !lacks_keep(text, &terms) {
+        return terms;
+    }
+    rate.store_before("on_expiry", OnExpiry::Keep.name());
+    Terms {
+        on_expiry: Some(OnExpiry::Keep),
+        ..terms
+    }
+}
+
+fn with_burst(text: &LimitText<'_>, terms: Terms, version: u64) -> Terms {
     // A rate of zero has its own error.
     if terms.burst_tokens.is_some() || terms.rate.tokens == 0 {
         return terms;

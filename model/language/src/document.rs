@@ -575,8 +575,8 @@ impl<'d> Value<'d> {
     pub(super) fn store_before(&self, key: &str, value: &str) {
         let text = self.notes.lines.text();
         let is_inline = text[self.table_start..].starts_with('{');
-        let line = text[..self.key_start].rsplit('\n').next();
-        let indentation = line.filter(|_| !is_inline).unwrap_or_default();
+        let line = (!is_inline).then(|| text[..self.key_start].rsplit('\n').next());
+        let indentation = line.flatten().unwrap_or_default();
         let separator = if is_inline { ", " } else { "\n" };
         let addition = format!("{key} = \"{value}\"{separator}{indentation}");
         let rewrites = &self.notes.rewrites;

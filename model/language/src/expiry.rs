@@ -4,8 +4,7 @@ use weir_model::{Amount, Limit, Policy, policy::Mode};
 
 use crate::{Diagnostic, Document, Problem, Severity};
 
-/// Returns a note for each shared limit of a valid file that leaves `on_expiry` open, and for each one whose kept share
-/// `forget_after` ends.
+/// Returns a note for each shared limit of a valid file that falls to its floor without writing `on_expiry`.
 #[must_use]
 pub fn expiry_notes(text: &str, policy: &Policy) -> Vec<Problem> {
     let document = Document::draft(text);
@@ -16,13 +15,10 @@ pub fn expiry_notes(text: &str, policy: &Policy) -> Vec<Problem> {
         let limit = name
             .string()
             .and_then(|name| policy.limit(weir_model::LimitId::of(name.trim())));
-        match (limit, table.optional("on_expiry")) {
-            (Some(limit), None) if limit.is_leased() && limit.mode == Mode::Enforce => name.remark(Severity::Note, without_grant(limit)),
-            (Some(limit), Some(value)) if limit.is_kept() && policy.fleet.forget_after.is_some() => value.remark(
-                Severity::Note,
-                Diagnostic::new("a kept share ends after `forget_after` without a leader, and a host that has rebooted has none"),
-            ),
-            _ => {}
+        let falls =
+            |limit: &&Limit| limit.is_leased() && !limit.is_kept() && limit.mode == Mode::Enforce;
+        if let (Some(limit), None) = (limit.filter(falls), table.optional("on_expiry")) {
+            name.remark(Severity::Note, without_grant(limit));
         }
     }
     let mut problems = document.finish(Some(())).problems;
@@ -63,8 +59,8 @@ mod tests {
     }
 
     #[test]
-    fn a_shared_limit_without_on_expiry_gets_its_floor_and_both_choices() {
-        let [note] = &notes("max_members = 64", "")[..] else {
+    fn a_strict_limit_without_on_expiry_gets_its_floor_and_both_choices() {
+        let [note] = &notes("max_members = 64", "promise = \"strict\"")[..] else {
             panic!("expected one note");
         };
 
@@ -79,17 +75,15 @@ mod tests {
     }
 
     #[test]
-    fn a_choice_needs_no_note_unless_forget_after_ends_it() {
+    fn the_default_and_a_choice_need_no_note() {
         for limit in [
+            "",
             "on_expiry = \"floor\"",
             "on_expiry = \"keep\"",
             "promise = \"local\"",
-            "mode = \"shadow\"",
+            "promise = \"strict\"\nmode = \"shadow\"",
         ] {
             assert_eq!(notes("", limit), [""; 0], "{limit}");
         }
-        assert!(
-            notes("forget_after = \"1h\"", "on_expiry = \"keep\"")[0].contains("`forget_after`")
-        );
     }
 }

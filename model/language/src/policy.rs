@@ -287,7 +287,10 @@ fn limit(text: LimitText<'_>, max_members: u32, scope: Scope, version: u64) -> O
         let rate = &text.rate.value;
         rate.needs(1, "a rate without whole tokens per s, min or h");
     }
-    let terms = defaults::completed(&text, terms(&text, max_members, scope), version);
+    let written = terms(&text, max_members, scope);
+    let terms = defaults::completed(&text, written, version);
+    let has_default_burst = defaults::has_default_burst(&written, &terms, version);
+    let lacks_default_keep = defaults::lacks_keep(&text, &terms) && scope == Scope::Fleet;
     match compile::compile(&terms) {
         Ok((amounts, warnings)) => {
             let mut warnings = Vec::from_iter(
@@ -296,7 +299,11 @@ fn limit(text: LimitText<'_>, max_members: u32, scope: Scope, version: u64) -> O
                     .map(|warning| (value_of(&text, warning.key()).clone(), warning)),
             );
             let prefer = text.prefer.clone().filter(|_| terms.per.is_none());
-            let limit = assembled(text, &terms, amounts);
+            let limit = Limit {
+                default_burst: has_default_burst.then_some(amounts.budget.burst),
+                lacks_default_keep,
+                ..assembled(text, &terms, amounts)
+            };
             if let Some(prefer) = prefer
                 && let Some(diagnostic) = floods::small_burst(&limit, max_members)
             {
@@ -305,7 +312,7 @@ fn limit(text: LimitText<'_>, max_members: u32, scope: Scope, version: u64) -> O
                 warnings.retain(|(_, warning)| {
                     !matches!(
                         warning,
-                        TermsWarning::MovesWhole { .. } | TermsWarning::NoJumboFrames { .. }
+                        TermsWarning::NoFloors { .. } | TermsWarning::NoJumboFrames { .. }
                     )
                 });
             }
@@ -353,6 +360,7 @@ fn terms(text: &LimitText<'_>, max_members: u32, scope: Scope) -> Terms {
 }
 
 fn assembled(text: LimitText<'_>, terms: &Terms, amounts: Amounts) -> Limit {
+    let is_exact = text.writes_strict();
     let name = text.name.meaning;
     Limit {
         id: LimitId::of(&name),
@@ -365,12 +373,14 @@ fn assembled(text: LimitText<'_>, terms: &Terms, amounts: Amounts) -> Limit {
         quic: terms.quic,
         scale: amounts.scale,
         budget: amounts.budget,
+        default_burst: None,
         floor: amounts.floor,
         smallest_burst: amounts.smallest_burst,
-        is_divisible: amounts.is_divisible,
         promise: terms.promise,
+        is_exact,
         excess: amounts.excess,
         on_expiry: amounts.on_expiry,
+        lacks_default_keep: false,
         mode: text.mode,
         prefers_known: text.prefer.is_some(),
         ban_for: text.ban_for,

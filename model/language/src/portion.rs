@@ -61,7 +61,7 @@ pub(super) fn check(scope: Scope, stored: &str) -> Outcome<Policy> {
 }
 
 /// Parses a limits file as its author wrote it, for a region with this per cent. A portion other than 0 % is an error
-/// if its burst lacks a packet for each of `max_members`.
+/// if its part of a written burst is less than a packet.
 #[must_use]
 pub fn check_with_portion(text: &str, percent: u32) -> Outcome<Policy> {
     let document = Document::draft(text);
@@ -70,7 +70,7 @@ pub fn check_with_portion(text: &str, percent: u32) -> Outcome<Policy> {
     if let Some(policy) = &policy {
         let tables = document.root().tables("limit").unwrap_or_default();
         for (limit, mut table) in policy.limits.iter().zip(tables) {
-            if let Some(diagnostic) = small_burst(limit, policy.fleet.max_members)
+            if let Some(diagnostic) = small_burst(limit)
                 && let Some(value) = table.optional("burst").or_else(|| table.optional("rate"))
             {
                 value.error(diagnostic);
@@ -80,27 +80,17 @@ pub fn check_with_portion(text: &str, percent: u32) -> Outcome<Policy> {
     document.finish(policy)
 }
 
-fn small_burst(limit: &Limit, max_members: u32) -> Option<Diagnostic> {
+fn small_burst(limit: &Limit) -> Option<Diagnostic> {
     let percent = limit.portion?.percent;
-    if percent == 0 || limit.is_divisible || !limit.is_leased() {
+    if percent == 0 || limit.budget_for(1).burst >= limit.smallest_burst {
         return None;
     }
     let least = limit.cost.of_largest_packet(limit.overhead_bytes);
-    let enough = (least * u64::from(max_members * Places::WHEEL)).div_ceil(percent.into());
-    let found = limit.budget.burst.0 >> limit.scale.fraction_bits;
-    let [least, enough, found] = [least, enough, found].map(|tokens| counted(tokens, limit.cost));
-    let (of_members, or_fewer) = match max_members {
-        1 => Default::default(),
-        _ => (
-            format!(" for each of {max_members} members"),
-            ", or lower `max_members`",
-        ),
-    };
+    let enough = (least * u64::from(Places::WHEEL)).div_ceil(percent.into());
+    let [least, enough] = [least, enough].map(|tokens| counted(tokens, limit.cost));
     let message = format!(
-        "a region with {percent} % of \"{}\" has a burst of {found}, expected at least {least}{of_members}",
+        "a region with {percent} % of \"{}\" has a burst of less than {least}, and would admit nothing",
         limit.name
     );
-    Some(
-        Diagnostic::new(message).suggest(format!("write `burst = \"{enough}\"` or more{or_fewer}")),
-    )
+    Some(Diagnostic::new(message).suggest(format!("write `burst = \"{enough}\"` or more")))
 }

@@ -61,6 +61,14 @@ pub(super) struct LimitText<'d> {
     pub(super) is_worldwide: bool,
 }
 
+impl LimitText<'_> {
+    /// Returns true if the limit writes `promise = "strict"`.
+    pub(super) fn writes_strict(&self) -> bool {
+        let promise = self.promise.as_ref();
+        promise.is_some_and(|promise| promise.meaning == Promise::Strict)
+    }
+}
+
 /// Reads a `[[limit]]`; `None` if an error leaves too little to continue.
 pub(super) fn read(mut table: Table<'_>) -> Option<LimitText<'_>> {
     let name = table

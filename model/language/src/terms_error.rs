@@ -168,12 +168,12 @@ impl TermsError {
 #[derive(Clone, Debug, PartialEq, Error)]
 pub(super) enum TermsWarning {
     #[error(
-        "a burst of {} cannot be divided between {members} members with at least {} each: the whole limit \
-         is leased to one host at a time, and no member has a floor",
+        "a burst of {} cannot be divided between {members} members with at least {} each, so no member \
+         has a floor, and a host without a grant admits nothing",
         counted(*burst_tokens, *cost),
         counted(*least, *cost)
     )]
-    MovesWhole {
+    NoFloors {
         burst_tokens: u64,
         members: u32,
         least: u64,
@@ -229,7 +229,7 @@ pub(super) enum TermsWarning {
 impl TermsWarning {
     pub(super) const fn key(&self) -> TermsKey {
         match self {
-            Self::MovesWhole { .. } => TermsKey::Rate,
+            Self::NoFloors { .. } => TermsKey::Rate,
             Self::Stranded { .. } => TermsKey::Floor,
             Self::Open => TermsKey::OnExpiry,
             Self::Lends { .. } | Self::LendsNothing { .. } | Self::Unmerged { .. } => {
@@ -242,7 +242,7 @@ impl TermsWarning {
 
     pub(super) const fn severity(&self) -> Severity {
         match self {
-            Self::MovesWhole { .. }
+            Self::NoFloors { .. }
             | Self::Stranded { .. }
             | Self::Open
             | Self::LendsNothing { .. } => Severity::Warning,
@@ -257,6 +257,15 @@ impl TermsWarning {
         match self {
             Self::Unmerged { .. } => Some(String::from(
                 "`promise = \"strict\"` never gives a key more than the rate over all hosts",
+            )),
+            Self::NoFloors {
+                members,
+                least,
+                cost,
+                ..
+            } => Some(format!(
+                "write `burst = \"{}\"` or more, or lower `max_members`",
+                counted(u64::from(*members) * least, *cost)
             )),
             Self::LendsNothing { .. } => {
                 Some(String::from("write \"strict\", or a larger `excess`"))

@@ -3,12 +3,14 @@
 
 use weir_language::{Draft, Scope, Severity};
 
+const KEEP: &str = "on_expiry = \"keep\"";
+
 /// Returns a file with one limit that has these lines, starting at line 4.
 fn limit(lines: &str) -> String {
     format!("version = 1\n[[limit]]\nname = \"a\"\n{lines}\n")
 }
 
-/// Returns the stored lines, starting at line 4, and checks that they have the same meaning.
+/// Returns the stored lines, starting at line 4 and without the default `on_expiry`, and checks that they have the same meaning.
 fn stored(lines: &str) -> String {
     let draft = Draft::of(&limit(lines));
     let problems = &draft.outcome.problems;
@@ -21,8 +23,8 @@ fn stored(lines: &str) -> String {
         Ok(&policy),
         "{lines}"
     );
-    let text = draft.document.lines().skip(3).collect::<Vec<_>>();
-    text.join("\n")
+    let lines = draft.document.lines().skip(3);
+    Vec::from_iter(lines.filter(|line| line.trim() != KEEP)).join("\n")
 }
 
 /// Returns the problems of a limit with this severity.
@@ -95,7 +97,7 @@ fn defaults_that_differ_from_older_versions_are_stored() {
     let inline =
         "version = 1\nlimit = [{ name = \"a\", rate = \"1 connection/s\", proto = \"tcp\" }]\n";
     let draft = Draft::of(inline);
-    let burst = "burst = \"10 connections\", rate = ";
+    let burst = "burst = \"10 connections\", on_expiry = \"keep\", rate = ";
     assert_eq!(draft.document, inline.replace("rate = ", burst));
     assert!(weir_language::parse(&draft.document).is_ok());
     // The text without it keeps its meaning.
@@ -111,6 +113,67 @@ fn defaults_that_differ_from_older_versions_are_stored() {
 }
 
 #[test]
+fn keep_is_stored_for_a_shared_limit_that_has_not_chosen() {
+    for (lines, is_default) in [
+        ("", true),
+        ("promise = \"elastic\"", true),
+        ("per = {}", true),
+        ("mode = \"shadow\"\nburst = \"2 packets\"", true),
+        ("promise = \" Strict\"", false),
+        ("per = {}\npromise = \"strict\"", false),
+        ("promise = \"local\"", false),
+        ("on_expiry = \"floor\"", false),
+        ("floor = \"1%\"", false),
+    ] {
+        for version in ["version = 1", "version = 2"] {
+            let text = limit(&format!("rate = \"9k packets/s\"\n{lines}"));
+            let text = text.replace("version = 1", version);
+            let draft = Scope::Fleet.draft(&text);
+            let [old, new] = [&text, &draft.document]
+                .map(|stored| weir_language::parse(stored).unwrap().limits[0].clone());
+
+            assert_eq!(new, draft.outcome.value.unwrap().limits[0], "{lines}");
+            assert_eq!(new.is_kept(), is_default, "{lines}");
+            assert_eq!(new.is_exact, lines.contains("trict"), "{lines}");
+            assert!(!old.is_kept() && !new.lacks_default_keep, "{lines}");
+            assert_eq!(old.lacks_default_keep, is_default, "{lines}");
+            assert_eq!(Scope::Fleet.draft(&draft.document).document, draft.document);
+        }
+    }
+}
+
+#[test]
+fn only_a_default_burst_grows_with_the_members() {
+    for (lines, expected) in [
+        ("rate = \"200 packets/s\"", [20.0, 150.0]),
+        (
+            "rate = \"200 packets/s\"\npromise = \"strict\"",
+            [20.0, 150.0],
+        ),
+        ("rate = \"9k packets/s\"", [900.0, 900.0]),
+        ("rate = \"2 connections/s\"\nproto = \"tcp\"", [10.0, 150.0]),
+        ("rate = \"1 Mbit/s\"", [250_000.0, 150.0 * 1_518.0 * 8.0]),
+        (
+            "rate = \"200 packets/s\"\nburst = \"20 packets\"",
+            [20.0, 20.0],
+        ),
+        ("rate = \"200 packets/s\"\nper = {}", [20.0, 20.0]),
+        (
+            "rate = \"200 packets/s\"\npromise = \"local\"",
+            [20.0, 20.0],
+        ),
+    ] {
+        for version in ["version = 1", "version = 2"] {
+            let draft = Scope::Fleet.draft(&limit(lines).replace("version = 1", version));
+            let limit = &weir_language::parse(&draft.document).unwrap().limits[0];
+            let bursts = [3, 50].map(|members| limit.scale.tokens(limit.budget_for(members).burst));
+
+            assert_eq!(bursts, expected, "{version}: {lines}");
+        }
+    }
+}
+
+#[test]
 fn lines_of_the_stored_document_map_to_the_file() {
     let limit = "[[limit]]\nname = \"X\"\nproto = \"tcp\"\nrate = \"1 connection/s\"\n";
     let text = format!(
@@ -123,7 +186,7 @@ fn lines_of_the_stored_document_map_to_the_file() {
     for (line, stored) in (1..).zip(draft.document.lines()) {
         let found = file[draft.line_in_file(line) as usize - 1];
         assert!(
-            found == stored || stored.starts_with("burst"),
+            found == stored || stored.starts_with("burst") || stored == KEEP,
             "{stored} {found}"
         );
     }

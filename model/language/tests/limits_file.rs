@@ -46,7 +46,6 @@ fn every_key_has_its_documented_meaning() {
         burst: Units(budget.burst.0 / 200),
     };
     assert_eq!((dns.budget, dns.floor), (budget, floor));
-    assert!(dns.is_divisible);
 
     assert_eq!((web.cost, web.mode), (Cost::Bits, Mode::Shadow));
     assert_eq!(web.scale.tokens_per_second(web.budget.rate), 1e9);
@@ -127,7 +126,8 @@ fn warnings_keep_the_policy() {
         (
             "version = 1\n[[limit]]\nname = \"a\"\nrate = \"1 Mbit/s\"\nproto = \"icmp\"\n",
             "4:8: warning: a burst of 100000 bits cannot be divided between 64 members with at least \
-             12144 bits each: the whole limit is leased to one host at a time, and no member has a floor",
+             12144 bits each, so no member has a floor, and a host without a grant admits nothing; write \
+             `burst = \"777216 bits\"` or more, or lower `max_members`",
         ),
         (
             "version = 1\n[[limit]]\nname = \"a\"\nrate = \"10k packets/s\"\nfloor = \"1.5%\"\n\

@@ -58,7 +58,7 @@ fn the_documented_keyed_limit_is_read() {
         (limit.promise, limit.excess),
         (Promise::Elastic, Some(PartsPerMillion(100_000)))
     );
-    assert!(!limit.is_leased() && !limit.is_divisible);
+    assert!(!limit.is_leased());
     assert_eq!(limit.budget, amount(limit, 500, 100));
     assert_eq!(limit.key_amount(), Some(limit.budget));
 }
@@ -97,7 +97,7 @@ fn an_elastic_limit_has_its_excess_in_its_burst() {
     ] {
         let lines = format!("burst = \"640 packets\"\npromise = \"elastic\"\n{excess}");
         let elastic = limit("10k packets/s", &lines);
-        assert!(elastic.is_leased() && elastic.is_divisible);
+        assert!(elastic.is_leased());
         assert_eq!(elastic.scale.units(lent), Some(elastic.elastic_burst()));
         assert_eq!(elastic.budget, amount(&elastic, 10_000, 640 + lent));
     }
@@ -209,7 +209,7 @@ fn fragments_and_unparsed_packets_have_settings() {
 
 /// A closed limit has no floor, but it can still be divided between hosts.
 #[test]
-fn on_expiry_determines_the_floor_and_not_the_division() {
+fn on_expiry_determines_the_floor() {
     let of = |on_expiry: &str, burst: &str| {
         let lines = format!("on_expiry = \"{on_expiry}\"\nburst = \"{burst}\"");
         limit("10k packets/s", &lines)
@@ -219,17 +219,16 @@ fn on_expiry_determines_the_floor_and_not_the_division() {
     for (word, meaning) in [("floor", OnExpiry::Floor), ("open", OnExpiry::Open)] {
         let limit = of(word, "1k packets");
         assert_eq!(limit.on_expiry, meaning);
-        assert_eq!((limit.floor, limit.is_divisible), (plain.floor, true));
+        assert_eq!(limit.floor, plain.floor);
         assert_ne!(limit.floor, Amount::ZERO);
     }
     let closed = of("closed", "1k packets");
     assert_eq!(closed.on_expiry, OnExpiry::Closed);
-    assert_eq!((closed.floor, closed.is_divisible), (Amount::ZERO, true));
+    assert_eq!(closed.floor, Amount::ZERO);
     assert!(closed.is_leased());
     // One packet for each of 64 members, or no floors.
-    assert!(of("closed", "64 packets").is_divisible);
-    assert!(!of("closed", "63 packets").is_divisible);
-    assert!(!of("floor", "63 packets").is_divisible);
+    assert_ne!(of("floor", "64 packets").floor, Amount::ZERO);
+    assert_eq!(of("floor", "63 packets").floor, Amount::ZERO);
 }
 
 /// A bucket is kept exactly as long as its numbers have the same meaning.
@@ -316,9 +315,10 @@ fn consequences_cause_a_note_or_a_warning() {
         ),
         (
             "10k packets/s",
-            "on_expiry = \"closed\"\nburst = \"63 packets\"",
+            "on_expiry = \"floor\"\nburst = \"63 packets\"",
             "4:8: warning: a burst of 63 packets cannot be divided between 64 members with at least \
-             1 packet each: the whole limit is leased to one host at a time, and no member has a floor"
+             1 packet each, so no member has a floor, and a host without a grant admits nothing; write \
+             `burst = \"64 packets\"` or more, or lower `max_members`"
                 .to_owned(),
         ),
         // A jumbo frame of 9,018 bytes, and 24 bytes on the wire.

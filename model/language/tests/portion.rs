@@ -76,22 +76,24 @@ fn only_a_stored_document_with_worldwide_limits_has_a_stamp() {
 }
 
 #[test]
-fn a_portion_that_is_too_small_for_its_hosts_names_the_burst() {
+fn a_portion_that_is_too_small_for_a_packet_names_the_burst() {
     let with_burst = |packets| {
         document(
             64,
             &format!("rate = \"1k packets/s\"\nburst = \"{packets} packets\""),
         )
     };
-    let problems = check_with_portion(&with_burst(182), 35)
+    let problems = check_with_portion(&with_burst(2), 35)
         .into_result()
         .unwrap_err();
     assert_eq!((problems.len(), problems[0].line), (1, 11));
     assert!(
-        problems[0].to_string().contains("burst = \"183 packets\""),
+        problems[0].to_string().contains("burst = \"3 packets\""),
         "{}",
         problems[0]
     );
-    assert!(check_with_portion(&with_burst(183), 35).value.is_some());
-    assert!(check_with_portion(&with_burst(182), 0).value.is_some());
+    assert!(check_with_portion(&with_burst(3), 35).value.is_some());
+    assert!(check_with_portion(&with_burst(2), 0).value.is_some());
+    let default = document(64, "rate = \"5 packets/s\"");
+    assert!(check_with_portion(&default, 1).value.is_some());
 }

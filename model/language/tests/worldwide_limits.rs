@@ -159,11 +159,11 @@ fn a_limit_that_is_too_small_to_divide_is_named() {
 #[test]
 fn a_stored_packet_limit_is_checked_against_the_smallest_portion() {
     let stored = stamped(
-        &packets("rate = '9k packets/s'\nburst = '200 packets'"),
+        &packets("rate = '9k packets/s'\nburst = '3 packets'"),
         Some(40),
     );
     assert_eq!(fit(&[50, 50], &stored, ""), Fit::default());
-    assert!(fit(&PERCENTS, &stored, "").errors[0].contains("`burst = \"256 packets\"`"));
+    assert!(fit(&PERCENTS, &stored, "").errors[0].contains("`burst = \"4 packets\"`"));
 }
 
 #[test]

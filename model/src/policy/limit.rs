@@ -41,27 +41,36 @@ pub struct Limit {
     /// For a keyed limit it applies to each key. The burst of an elastic aggregate limit includes
     /// its [excess](Limit::elastic_burst).
     pub budget: Amount,
+    /// The burst of `budget` if that is a default, which [grows with the members](Limit::budget_for). `None` for a
+    /// written burst, and unless the limit [is leased](Limit::is_leased).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default_burst: Option<Units>,
     /// The amount that each member may always spend without a grant.
     ///
     /// If the limit [is leased](Limit::is_leased), its burst is at least `smallest_burst`, or the
-    /// floor is [`Amount::ZERO`]: that holds for an indivisible limit and for [`OnExpiry::Closed`].
+    /// floor is [`Amount::ZERO`]: that holds for [`OnExpiry::Closed`], and for a burst that lacks a packet for each
+    /// of `max_members`.
     /// For a local limit the floor equals the budget; for a keyed limit it is the amount of one key
     /// on one host. A frame that costs more than the current burst is always dropped.
     pub floor: Amount,
     /// The cost of the largest frame that every burst must admit: [`Cost::of_largest_packet`].
     pub smallest_burst: Units,
-    /// True if the budget can be divided between hosts. A budget whose burst is too small for a
-    /// packet on every host is leased to a single host instead. False unless the limit [is
-    /// leased](Limit::is_leased).
-    pub is_divisible: bool,
     /// The guarantee for the sum over the fleet.
     pub promise: Promise,
+    /// True if the file writes `promise = "strict"`. A change of the policy then drops packets rather than admit one
+    /// too many.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_exact: bool,
     /// The part of the budget by which [`Promise::Elastic`] may exceed it; `None` for other
     /// promises.
     pub excess: Option<PartsPerMillion>,
     /// The behaviour of a host without a lease. A local limit has [`OnExpiry::Floor`], and a keyed one that or
     /// [`OnExpiry::Keep`].
     pub on_expiry: OnExpiry,
+    /// True if the stored document lacks the `keep` that applying its file would add: release 0.8.0 or an earlier one
+    /// has stored it.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub lacks_default_keep: bool,
     /// The mode: enforce, or only count.
     pub mode: Mode,
     /// True for `prefer = "known"`: half of a host's burst is kept for known sources. Only an aggregate limit
@@ -85,8 +94,11 @@ impl Limit {
     pub const MAX_OVERHEAD_BYTES: u32 = 256;
     /// Maximum value of `ban_for`.
     pub const MAX_BAN_FOR: Duration = Duration::from_secs(24 * 3_600);
+    /// The largest packets that a host needs in its burst. With three, traffic that arrives at random at an eighth of
+    /// the host's share loses one packet in 2,000.
+    pub const PACKETS_OF_MEMBER: u64 = 3;
 
-    /// Returns a strict, divisible limit on all packets, without a floor. Tests and simulations start from it;
+    /// Returns a strict limit on all packets, without a floor. Tests and simulations start from it;
     /// unlike the limits of a file, it is not validated.
     #[must_use]
     pub fn strict(name: &str, scale: Scale, budget: Amount) -> Self {
@@ -101,12 +113,14 @@ impl Limit {
             quic: false,
             scale,
             budget,
+            default_burst: None,
             floor: Amount::ZERO,
             smallest_burst: Units(1 << scale.fraction_bits),
-            is_divisible: true,
             promise: Promise::Strict,
+            is_exact: true,
             excess: None,
             on_expiry: OnExpiry::Floor,
+            lacks_default_keep: false,
             mode: Mode::Enforce,
             prefers_known: false,
             ban_for: None,
@@ -141,25 +155,43 @@ impl Limit {
         self.on_expiry == OnExpiry::Keep
     }
 
-    /// Returns the budget divided by the members, with a burst for at least one largest packet if the budget has that.
+    /// Returns the burst that gives each of these members [enough packets](Limit::PACKETS_OF_MEMBER).
     #[must_use]
-    pub fn equal_part(&self, members: u32) -> Amount {
-        let members = u64::from(members.max(1));
+    pub fn sufficient_burst(&self, members: u32) -> Units {
+        let packets = Self::PACKETS_OF_MEMBER * u64::from(members);
+        Units(self.smallest_burst.0.saturating_mul(packets)).min(Units::MAX)
+    }
+
+    /// Returns the budget of a fleet with this number of members, which a default burst depends on.
+    #[must_use]
+    pub fn budget_for(&self, members: u32) -> Amount {
+        let grown = |default: Units| default.max(self.sufficient_burst(members));
         Amount {
-            rate: UnitsPerSecond(self.budget.rate.0 / members),
-            burst: Units(self.budget.burst.0 / members)
-                .max(self.smallest_burst.min(self.budget.burst)),
+            burst: self.default_burst.map_or(self.budget.burst, grown),
+            ..self.budget
         }
     }
 
-    /// Returns true if a host may spend a part of the fleet's budget without a grant, as long as it is a
-    /// member: a floor, a kept share, or the unleased share of a strict key.
+    /// Returns the budget divided by the members, with a burst for at least one largest packet if the budget has that.
+    #[must_use]
+    pub fn equal_part(&self, members: u32) -> Amount {
+        let budget = self.budget_for(members);
+        let members = u64::from(members.max(1));
+        Amount {
+            rate: UnitsPerSecond(budget.rate.0 / members),
+            burst: Units(budget.burst.0 / members).max(self.smallest_burst.min(budget.burst)),
+        }
+    }
+
+    /// Returns true if a host's part without a grant ends with its membership lease: a floor, or the unleased share of
+    /// a strict key. A kept share does not.
     #[must_use]
     pub fn needs_membership(&self) -> bool {
-        match self.per {
+        let has_part = match self.per {
             Some(_) => self.promise == Promise::Strict,
-            None => self.is_leased() && matches!(self.on_expiry, OnExpiry::Floor | OnExpiry::Keep),
-        }
+            None => self.is_leased(),
+        };
+        has_part && self.on_expiry == OnExpiry::Floor
     }
 
     /// Returns the part of an elastic aggregate limit's burst that exceeds the configured burst:
@@ -282,7 +314,7 @@ impl PartsPerMillion {
     }
 }
 
-/// The behaviour of a host whose lease has expired.
+/// The behaviour of a host whose lease has expired. The default is that of a stored document without the key.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]

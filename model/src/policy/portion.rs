@@ -48,8 +48,8 @@ impl Policy {
     }
 }
 
-/// Returns a part of a limit, rounded down. If its burst lacks a packet for each member, it is leased to one host at a
-/// time. Without a burst for any packet, it admits nothing.
+/// Returns a part of a limit, rounded down. If its burst lacks a packet for each of `max_members`, it has no floors.
+/// With a written burst too small for any packet, it admits nothing.
 fn portion_of(whole: Limit, percent: u32, max_members: u32) -> Limit {
     let part = PartsPerMillion(percent * 10_000);
     let part_of = |amount: Amount| Amount {
@@ -58,8 +58,7 @@ fn portion_of(whole: Limit, percent: u32, max_members: u32) -> Limit {
     };
     let budget = part_of(whole.budget);
     let bursts = whole.smallest_burst.0.saturating_mul(max_members.into());
-    let is_divisible = whole.is_divisible && bursts <= budget.burst.0;
-    let floor = match is_divisible && whole.floor != Amount::ZERO {
+    let floor = match bursts <= budget.burst.0 && whole.floor != Amount::ZERO {
         true => part_of(whole.floor).max(Amount {
             burst: whole.smallest_burst,
             ..Amount::ZERO
@@ -68,8 +67,10 @@ fn portion_of(whole: Limit, percent: u32, max_members: u32) -> Limit {
     };
     Limit {
         budget,
+        default_burst: whole
+            .default_burst
+            .and((percent > 0).then_some(budget.burst)),
         floor,
-        is_divisible,
         portion: Some(LimitPortion {
             percent,
             whole: whole.budget,

@@ -271,6 +271,7 @@ fn dry_run(document: &Activation) -> v1::ApplyRequest {
     v1::ApplyRequest {
         document: document.text.clone(),
         dry_run: true,
+        is_stored: true,
         expected_version: Some(document.replaces.0),
         ..v1::ApplyRequest::default()
     }

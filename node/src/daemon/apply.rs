@@ -11,7 +11,7 @@ use weir_coord::{
     zookeeper::{PolicyError, Publication, ZooKeeperHandle},
 };
 use weir_coord_core::record::LiveNode;
-use weir_language::{Draft, Severity};
+use weir_language::{Outcome, Severity, splits};
 use weir_model::{
     Policy, PolicyDocument, PolicyVersion, change::changes, names::join_names,
     policy::MIN_LEASES_TO_FORGET,
@@ -44,16 +44,7 @@ impl Daemon {
     /// Checks a document, lists its changes and, unless the request is a dry run, stores it. The reply follows
     /// once the document is active.
     pub(super) fn apply(&mut self, request: v1::ApplyRequest, reply_to: ReplySender) {
-        let fleet_ports = self.node_info.default_fleet_ports.as_deref();
-        let Draft {
-            outcome: checked,
-            document,
-            ..
-        } = self
-            .enforcement
-            .scope()
-            .draft(&request.document)
-            .for_fleet_ports(fleet_ports.unwrap_or_default());
+        let (checked, document) = self.completed(&request);
         let mut warnings: Vec<String> = checked
             .problems
             .iter()
@@ -134,6 +125,19 @@ impl Daemon {
             };
             self.publish(publication, policy, reply, reply_to);
         }
+    }
+
+    /// Returns the content of a request's document, and the text to store.
+    fn completed(&self, request: &v1::ApplyRequest) -> (Outcome<Policy>, String) {
+        let scope = self.enforcement.scope();
+        if request.is_stored {
+            let text = splits::base(&request.document);
+            return (scope.check(text), text.to_owned());
+        }
+        let fleet_ports = self.node_info.default_fleet_ports.as_deref();
+        let draft = scope.draft(&request.document);
+        let draft = draft.for_fleet_ports(fleet_ports.unwrap_or_default());
+        (draft.outcome, draft.document)
     }
 
     /// Returns the policy that a change replaces. The leader's own host has an earlier one until its disk has saved it.

@@ -44,6 +44,8 @@ pub struct LeaderView {
     pub members: Vec<MemberView>,
     /// Limits whose upper bounds exceed the budget.
     pub over_budget: Vec<LimitId>,
+    /// The limits whose burst lacks a packet for each member, and for each whether hosts take turns.
+    pub short_bursts: BTreeMap<LimitId, bool>,
     /// The loans that this region has of each worldwide limit.
     pub borrowed: BTreeMap<LimitId, Amount>,
     /// Hot keys, and the rate that the fleet receives of each.
@@ -91,6 +93,7 @@ impl Coordination {
                 term: leader.term(),
                 members: leader.view(now),
                 over_budget: leader.over_budget_beyond_loans(now).collect(),
+                short_bursts: leader.short_bursts(now),
                 borrowed: leader.all_borrowed().collect(),
                 hot: leader.hot_key_traffic().collect(),
                 gates: leader.gates(now),
@@ -101,6 +104,7 @@ impl Coordination {
                 term: embedded.leader().term(),
                 members: embedded.leader().view(now),
                 over_budget: embedded.leader().over_budget().collect(),
+                short_bursts: BTreeMap::new(),
                 borrowed: BTreeMap::new(),
                 hot: embedded.leader().hot_key_traffic().collect(),
                 gates: Vec::new(),

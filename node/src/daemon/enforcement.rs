@@ -82,6 +82,7 @@ impl Enforcement {
         let config = HostConfig {
             node,
             rules: broken::rules(),
+            is_alone: scope == Scope::OneHost,
             continues_as_member: state_file.is_member()
                 && dataplane
                     .as_ref()
@@ -417,7 +418,7 @@ impl Enforcement {
             let held = self.held_of(limit);
             let has_kept_share =
                 limit.is_kept() && self.host.saved_members() > 0 && held.floor.rate.0 > 0;
-            (has_kept_share && now < self.host.enforced_membership_end())
+            has_kept_share
                 || (now < held.expires && held.expires != Nanos::NEVER && self.follower().is_some())
         })
     }

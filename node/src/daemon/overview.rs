@@ -46,7 +46,8 @@ impl View<'_> {
         let limits = self.policy().limits.iter().map(|limit| {
             let sums = sums.remove(&limit.id).unwrap_or_default();
             let is_over_budget = known.over_budget.contains(&limit.id);
-            overview_limit(limit, &sums, is_over_budget, pending)
+            let row = limit_row(limit, &sums, self.member_count());
+            overview_limit(row, &sums, is_over_budget, pending)
         });
         limits.collect()
     }
@@ -109,13 +110,13 @@ fn part_of(limit: &Limit, offered: f64) -> u64 {
 }
 
 fn overview_limit(
-    limit: &Limit,
+    row: v1::LimitRow,
     sums: &Sums,
     is_over_budget: bool,
     pending: u32,
 ) -> v1::OverviewLimit {
     v1::OverviewLimit {
-        row: Some(limit_row(limit, sums)),
+        row: Some(row),
         promise_kept: !is_over_budget && sums.are_within_grants(),
         nodes_on_floor: sums.on_floor,
         nodes_failing_open: sums.failing_open,

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, ops::Range, time::Duration};
 
 use weir_coord_core::demand::{Meter, Rates};
 use weir_loader::{DataplaneError, LimitCount};
-use weir_model::{HotKey, LimitId, Nanos, Policy, message::LimitReport};
+use weir_model::{HotKey, LimitId, Nanos, Policy, Scale, message::LimitReport};
 use weir_proto::MAX_ROWS;
 
 use super::observation::FirstFailureLog;
@@ -37,6 +37,8 @@ pub(super) struct LocalRates {
 #[derive(Debug, Default)]
 struct LimitRates {
     meter: Meter,
+    /// The units of the meter.
+    scale: Scale,
     quiet_rounds: u8,
 }
 
@@ -60,8 +62,13 @@ impl LocalRates {
         self.leased = ids(leased);
         self.others = ids(others);
         self.schedule = ReadSchedule::default();
-        self.meters
-            .retain(|limit, _| policy.limit(*limit).is_some());
+        self.meters.retain(|limit, own| {
+            let limit = policy.limit(*limit).inspect(|limit| {
+                let before = std::mem::replace(&mut own.scale, limit.scale);
+                own.meter.rescale(before, limit.scale);
+            });
+            limit.is_some()
+        });
     }
 
     /// Returns the rates of a limit or hot key between the two latest readings.
@@ -133,6 +140,7 @@ impl LocalRates {
             };
             let report = report_of(&counted);
             let own = self.meters.entry(id).or_default();
+            own.scale = limit.scale;
             own.meter.observe(now, &report, limit.scale);
             own.quiet_rounds = if own.meter.rates() == Rates::default() {
                 own.quiet_rounds.saturating_add(1)

@@ -6,6 +6,7 @@ use weir_coord_core::leader::{MemberView, ShareView};
 use weir_model::{
     Amount, Limit, UnitsPerSecond,
     policy::{Mode, OnExpiry},
+    world::Places,
 };
 use weir_proto::admin::v1;
 
@@ -46,14 +47,14 @@ pub(super) fn kept_rate(
     limit: &Limit,
     member: &MemberView,
     share: &ShareView,
-    members: usize,
+    members: u32,
 ) -> Option<UnitsPerSecond> {
     let is_apart = (member.health.is_silent && may_enforce(limit, member)) || member.health.is_deaf;
     let has_had_grant =
         member.report_age.is_some() && limit.is_leased() && !is_endless(share.held.lease_left);
     match (limit.is_kept(), has_had_grant) {
         (true, true) if lacks_grant(member, share) => {
-            let equal = limit.equal_part(u32::try_from(members).unwrap_or(u32::MAX));
+            let equal = limit.equal_part(members);
             // A host whose grant had ended before its report has reported its floor.
             Some(if share.held.lease_left.is_zero() {
                 limit.budget.rate
@@ -134,14 +135,23 @@ pub(super) fn world_budget(limit: &Limit) -> Option<v1::WorldBudget> {
     })
 }
 
-pub(super) fn limit_row(limit: &Limit, sums: &Sums) -> v1::LimitRow {
+/// Returns the burst that the file needs for enough packets on each member, in tokens.
+pub(super) fn burst_to_write(limit: &Limit, members: u32) -> u64 {
+    let tokens = limit.sufficient_burst(members).0 >> limit.scale.fraction_bits;
+    let percent = limit
+        .portion
+        .map_or(Places::WHEEL, |portion| portion.percent);
+    (tokens * u64::from(Places::WHEEL)).div_ceil(percent.max(1).into())
+}
+
+pub(super) fn limit_row(limit: &Limit, sums: &Sums, members: u32) -> v1::LimitRow {
     v1::LimitRow {
         name: limit.name.clone(),
         promise: v1::Promise::from(limit.promise).into(),
         mode: v1::Mode::from(limit.mode).into(),
         unit: v1::Unit::from(limit.cost).into(),
         rate: limit.scale.tokens_per_second(limit.budget.rate),
-        burst: limit.scale.tokens(limit.budget.burst),
+        burst: limit.scale.tokens(limit.budget_for(members).burst),
         offered: sums.offered,
         admitted: sums.admitted,
         dropped: sums.dropped,
@@ -170,6 +180,7 @@ pub(super) fn limit_status(limit: &Limit, sums: &Sums, is_over_budget: bool) -> 
         nodes_on_kept_share: sums.on_kept_share,
         keepers: sums.keepers.clone(),
         largest_excess: sums.kept,
+        lacks_default_keep: limit.lacks_default_keep,
         world: world_budget(limit),
         ..v1::LimitStatus::default()
     }

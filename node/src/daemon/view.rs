@@ -25,7 +25,7 @@ use super::{
     enforcement::Enforcement,
     health::{ailments, certificate_end_s},
     observation::rates,
-    sums::{Sums, is_endless, is_on_floor, kept_rate, limit_row, limit_status},
+    sums::{Sums, burst_to_write, is_endless, is_on_floor, kept_rate, limit_row, limit_status},
     traffic_history::TrafficHistory,
 };
 use crate::config::ManagementEntry;
@@ -155,6 +155,7 @@ impl View<'_> {
                 absence: None,
             }],
             over_budget: Vec::new(),
+            short_bursts: BTreeMap::new(),
             borrowed: BTreeMap::new(),
             hot: Vec::new(),
         }
@@ -226,7 +227,10 @@ impl View<'_> {
         let limits = self.policy().limits.iter().map(|limit| {
             let sums = sums.remove(&limit.id).unwrap_or_default();
             let (hot_keys, heaviest_hot) = self.hot_of(limit, leader);
+            let takes_turns = leader.and_then(|leader| leader.short_bursts.get(&limit.id));
             v1::LimitStatus {
+                burst_to_write: takes_turns.map(|_| burst_to_write(limit, self.member_count())),
+                takes_turns: takes_turns == Some(&true),
                 pending: pending.clone(),
                 hot_keys,
                 heaviest_hot,
@@ -503,6 +507,13 @@ impl View<'_> {
                 .is_some_and(|fleet| fleet.live().iter().any(|live| live.record.node == node))
     }
 
+    /// Returns the number of members; 1 on a host alone.
+    pub(super) fn member_count(&self) -> u32 {
+        let fleet = self.coordination.fleet();
+        let members = fleet.map_or(1, |fleet| fleet.members().len());
+        u32::try_from(members).unwrap_or(u32::MAX)
+    }
+
     /// Returns the largest rate that a member may have kept of a limit. For this host it is known.
     fn kept_rate(
         &self,
@@ -510,11 +521,7 @@ impl View<'_> {
         member: &MemberView,
         share: &ShareView,
     ) -> Option<UnitsPerSecond> {
-        let members = self
-            .coordination
-            .fleet()
-            .map_or(1, |fleet| fleet.members().len());
-        let most = kept_rate(limit, member, share, members)?;
+        let most = kept_rate(limit, member, share, self.member_count())?;
         match member.record.node == self.node_info.node && limit.is_leased() {
             true => Some(self.enforcement.held_of(limit).floor.rate).filter(|rate| rate.0 > 0),
             false => Some(most),
@@ -577,9 +584,10 @@ impl View<'_> {
             .limits
             .iter()
             .map(|limit| {
+                let sums = sums.remove(&limit.id).unwrap_or_default();
                 let row = v1::LimitRow {
                     never_matched: unmatched.reason(limit).unwrap_or_default(),
-                    ..limit_row(limit, &sums.remove(&limit.id).unwrap_or_default())
+                    ..limit_row(limit, &sums, self.member_count())
                 };
                 match top {
                     0 => row,

@@ -3,7 +3,11 @@
 use tonic::{Request, Status};
 use weir_coord::zookeeper::PolicyError;
 use weir_experiment_host::commands::arm_to_adopt;
-use weir_language::experiment::{Documents, Standing};
+use weir_language::{
+    Scope,
+    experiment::{Documents, Standing},
+    splits,
+};
 use weir_model::{
     PolicyVersion,
     experiment::{Phase, Record},
@@ -41,14 +45,18 @@ pub(super) async fn adopt(
                 "another arm of {name} has been adopted; `weir rollback` takes it back"
             ));
         }
+        // A revision of an earlier release keeps its meaning.
+        let base = splits::base(&in_force.limits);
         Ok((
+            Scope::Fleet.draft(base).document != base,
             documents.limits_with(&edits)?,
             documents.requests_with(&edits)?,
         ))
     });
-    let (limits, requests) = texts.await.map_err(Status::failed_precondition)?;
+    let (is_stored, limits, requests) = texts.await.map_err(Status::failed_precondition)?;
     let apply = |document, expected: PolicyVersion| v1::ApplyRequest {
         document,
+        is_stored,
         expected_version: Some(expected.0),
         author: author.clone(),
         ..v1::ApplyRequest::default()

@@ -139,6 +139,7 @@ impl TryFrom<v1::Propose> for message::Propose {
             position: position(required("propose.position", wire.position)?),
             leader: node_id("propose.leader", &wire.leader)?,
             policy: PolicyVersion(wire.policy),
+            replaced: wire.replaced_policy.map(PolicyVersion),
             anchor: timestamp(required("propose.anchor", wire.anchor)?),
             lease: Duration::from_nanos(wire.lease_ns),
             membership: wire.membership_ns.map(Duration::from_nanos),

@@ -169,6 +169,7 @@ impl From<message::Propose> for v1::Propose {
             position: Some(propose.position.into()),
             leader: identity(propose.leader),
             policy: propose.policy.0,
+            replaced_policy: propose.replaced.map(|version| version.0),
             anchor: Some(propose.anchor.into()),
             lease_ns: nanos_of(propose.lease),
             membership_ns: propose.membership.map(nanos_of),

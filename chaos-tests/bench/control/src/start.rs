@@ -76,7 +76,7 @@ fn policy(nodes: usize, limits: usize) -> Policy {
         burst: Units(1 << SCALE.fraction_bits),
     };
     let limits: Vec<_> = (0..limits)
-        .map(|number| limit(&format!("limit-{number}"), rate, rate / 10, floor, true))
+        .map(|number| limit(&format!("limit-{number}"), rate, rate / 10, floor))
         .collect();
     debug_assert_eq!(limits[0].budget, amount(rate, rate / 10));
     Policy {

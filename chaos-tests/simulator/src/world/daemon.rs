@@ -86,6 +86,7 @@ impl World {
             partitions: self.gates.rows,
         });
         let config = HostConfig {
+            is_alone: false,
             node: host_state.id,
             rules,
             continues_as_member: machine.start_daemon(),

@@ -52,6 +52,11 @@ impl Book {
         slot
     }
 
+    /// Marks a limit as changed, so that it is planned again.
+    pub(crate) fn flag_limit(&mut self, limit: LimitSlot) {
+        set_flag(&mut self.flags.0.limits, limit.index());
+    }
+
     /// Deactivates a limit.
     pub fn end_limit(&mut self, limit: LimitId) {
         if let Some(slot) = self.limit_slot(limit)

@@ -18,7 +18,8 @@ use super::{
 use crate::{carry::lower_floor, follower::Grant, record::MemberRecord, rules::Mutation};
 
 impl HostLimits {
-    /// Applies this node's entry in the roster; `None` if it is not a member.
+    /// Applies this node's entry in the roster; `None` if it is not a member. Kept shares go on, since a forgotten host
+    /// joins again.
     pub(super) fn set_member(
         &mut self,
         member: Option<MemberRecord>,
@@ -34,9 +35,6 @@ impl HostLimits {
             self.set_membership_end(Nanos::ZERO, host);
         }
         self.reserved = member;
-        if !is_member {
-            self.set_members(0, host, now);
-        }
         self.change_membership(is_member, host, now);
         self.sync_kept_shares(host, now);
     }

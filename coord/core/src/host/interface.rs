@@ -3,7 +3,9 @@
 use alloc::{collections::BTreeMap, vec::Vec};
 
 use serde::{Deserialize, Serialize};
-use weir_model::{Amount, Cost, HotKey, Limit, LimitId, Nanos, PolicyDocument, Scale, Term};
+use weir_model::{
+    Amount, Cost, FirstTokens, HotKey, Limit, LimitId, Nanos, PolicyDocument, Scale, Term,
+};
 
 use crate::follower::Grant;
 
@@ -42,6 +44,15 @@ pub enum Preparation {
     Refused,
 }
 
+/// The grant and the tokens with which a limit's new bucket begins, before any packet reaches it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FirstGrant {
+    /// The grant.
+    pub grant: Grant,
+    /// The tokens, up to the grant's burst.
+    pub tokens: FirstTokens,
+}
+
 /// The kernel and the saved state of a host. Failures are reported by the implementation.
 ///
 /// The saved state is written as a whole. A term, a membership or floors that could not be written count as
@@ -71,8 +82,12 @@ pub trait Host {
     fn prepare(&mut self, next: &PolicyDocument) -> Preparation;
 
     /// Activates a policy, prepared or not. Limits that the active policy has too, in the same revision, keep
-    /// their buckets and grants. Returns false if the former policy stays active.
-    fn activate(&mut self, policy: &PolicyDocument) -> bool;
+    /// their buckets and grants. The others begin as `first` says, or else empty and without a grant. Returns false
+    /// if the former policy stays active.
+    fn activate(&mut self, policy: &PolicyDocument, first: &[FirstGrant]) -> bool;
+
+    /// Fills the buckets of these limits up to the bursts of their grants.
+    fn fill(&mut self, limits: &[LimitId]);
 
     /// Saves the policy that is about to become active. Returns false if that failed.
     fn save_policy(&mut self, policy: &PolicyDocument) -> bool;

@@ -66,7 +66,7 @@ impl HostLimits {
         }
     }
 
-    /// Records the number of members; 0 if this host is none.
+    /// Records the number of members; 0 ends the kept shares.
     pub(super) fn set_members(&mut self, members: u32, host: &mut impl Host, now: Nanos) {
         if host.saved_members() == 0 {
             self.kept.replaced_at_once_until = now + FIRST_COMMIT_TIME;
@@ -77,14 +77,9 @@ impl HostLimits {
         self.sync_kept_shares(host, now);
     }
 
-    /// Returns the number of members by which budgets are divided, or 0 if this host may keep nothing. With
-    /// `forget_after` a host that has rebooted may have been forgotten.
-    fn keeping_members(&self, host: &impl Host) -> u32 {
-        let forgets = self
-            .policy()
-            .is_some_and(|active| active.policy.fleet.forget_after.is_some());
-        let may_keep = !host.has_given_up() && (self.unleased_share.is_allowed || !forgets);
-        host.saved_members() * u32::from(may_keep)
+    /// Returns the number of members by which budgets are divided, or 0 if this host may keep nothing.
+    fn keeping_members(host: &impl Host) -> u32 {
+        host.saved_members() * u32::from(!host.has_given_up())
     }
 
     /// Installs grants, each with its kept share. Returns those that the protocol holds afterwards, as
@@ -96,7 +91,7 @@ impl HostLimits {
         host: &mut impl Host,
         now: Nanos,
     ) -> Option<Vec<Grant>> {
-        let members = self.keeping_members(host);
+        let members = Self::keeping_members(host);
         if !self.kept.is_used || members == 0 {
             return host.install(grants);
         }
@@ -218,7 +213,7 @@ impl HostLimits {
     /// Brings the kernel's kept shares in line with policy and membership. Returns false if one may still be too
     /// large: then nothing is acknowledged, and the next call tries again.
     pub fn sync_kept_shares(&mut self, host: &mut impl Host, now: Nanos) -> bool {
-        let members = self.keeping_members(host);
+        let members = Self::keeping_members(host);
         if self.kept.made_for == Some(members)
             || (!self.kept.is_used && self.kept.carried.is_empty())
         {
@@ -232,7 +227,7 @@ impl HostLimits {
             let held = host.held(limit);
             let share = if limit.is_kept() && members > 0 {
                 let last = self.kept.carried.get(&limit.id).unwrap_or(&held.floor);
-                limit.budget.min(*last).max(least_share(limit, members))
+                (limit.budget_for(members).min(*last)).max(least_share(limit, members))
             } else {
                 held.floor.min(self.floor_of(limit, host))
             };

@@ -4,7 +4,8 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use weir_model::{
-    HotKey, Incarnation, Limit, Nanos, NodeId, Policy, PolicyDocument, PolicyVersion, Term,
+    HotKey, Incarnation, Limit, LimitId, Nanos, NodeId, Policy, PolicyDocument, PolicyVersion,
+    Term,
     message::{FromNode, LimitReport, ProposalId, Report, ToNode},
 };
 
@@ -32,6 +33,8 @@ pub struct HostConfig {
     /// True if the kernel continues with the limits of a member. After a reboot it does not: the host may have
     /// been removed from the roster, and its share may belong to others.
     pub continues_as_member: bool,
+    /// True if the host shares its limits with no other.
+    pub is_alone: bool,
 }
 
 /// See the [module](super).
@@ -45,11 +48,15 @@ pub struct HostLimits {
     /// True if the roster lists this host. A saved membership may be outdated: until the roster confirms it, the
     /// kernel keeps what it holds.
     pub(super) is_member: bool,
+    /// See [`HostConfig::is_alone`].
+    pub(super) is_alone: bool,
     /// The member's entry in the roster, with its reserved floors; `None` until it was read, and for a host
     /// alone.
     pub(super) reserved: Option<MemberRecord>,
     pub(super) unleased_share: UnleasedShare,
     pub(super) kept: KeptShares,
+    /// The new limits of the active policy, until the next commit.
+    pub(super) unfilled: Vec<LimitId>,
     /// The requested hot keys, until the kernel has them.
     pub(super) requested_hot_keys: Option<Vec<HotKey>>,
     /// True if no hot key has a larger floor than the active policy allows.
@@ -72,9 +79,11 @@ impl HostLimits {
             follower: None,
             rollout: PolicyRollout::default(),
             is_member: false,
+            is_alone: config.is_alone,
             reserved: None,
             unleased_share: UnleasedShare::new(config.continues_as_member),
             kept: KeptShares::default(),
+            unfilled: Vec::new(),
             requested_hot_keys: None,
             are_hot_floors_lowered: true,
             has_unwritten_lower_floor: false,
@@ -225,7 +234,12 @@ impl HostLimits {
             Command::Install {
                 grants,
                 acknowledge,
-            } => self.install(&grants, acknowledge, host, now),
+            } => {
+                self.install(&grants, acknowledge, host, now);
+                if acknowledge.is_none() {
+                    self.fill_new_limits(host);
+                }
+            }
         }
         None
     }

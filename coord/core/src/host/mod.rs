@@ -4,6 +4,7 @@
 //! [`HostLimits`] decides. A [`Host`] performs: it writes to the kernel and to the disk, both of which
 //! outlive the daemon.
 
+mod first_grants;
 mod floors;
 mod gates;
 mod interface;
@@ -15,5 +16,5 @@ mod share_state;
 mod unleased_share;
 
 pub use gates::GateNews;
-pub use interface::{Host, Preparation, SavedFloor};
+pub use interface::{FirstGrant, Host, Preparation, SavedFloor};
 pub use limits::{HostConfig, HostLimits};

@@ -5,16 +5,13 @@
 //! active: after a restart without ZooKeeper, the host would otherwise activate the previous one, whose
 //! unleased share of a strict keyed limit has no expiry that would limit the damage.
 
-use alloc::vec::Vec;
-
-use weir_model::{Nanos, Policy, PolicyDocument, PolicyVersion};
+use weir_model::{Nanos, PolicyDocument, PolicyVersion};
 
 use super::{
     interface::{Host, Preparation},
     limits::HostLimits,
     rollout::{OtherPolicy, RETRY_PAUSE},
 };
-use crate::{carry::rescale_lease, follower::Grant};
 
 impl HostLimits {
     /// Returns a policy that this host has received, if it still knows it.
@@ -155,11 +152,12 @@ impl HostLimits {
         host: &mut impl Host,
         now: Nanos,
     ) -> bool {
-        let left = self.remaining_leases(&next.policy, host, now);
         let carried = self.carried_shares(&next.policy, host, now);
-        if !host.activate(next) {
+        let first = self.first_grants(next, &carried, host, now);
+        if !host.activate(next, &first) {
             return false;
         }
+        self.unfilled = self.limits_to_fill(next);
         let hot = host.hot_keys().into_iter();
         self.requested_hot_keys = Some(
             hot.filter(|key| next.policy.hot_limit(key).is_some())
@@ -174,25 +172,8 @@ impl HostLimits {
             self.ensure_floors(host, now);
         }
         self.are_hot_floors_lowered = false;
-        self.install_outside_protocol(&left, host, now);
         self.lower_hot_floors(host, now);
         self.sync_kept_shares(host, now);
         true
-    }
-
-    /// Returns the rest of the leases for limits that get a new bucket with this policy.
-    fn remaining_leases(&self, next: &Policy, host: &impl Host, now: Nanos) -> Vec<Grant> {
-        let changed = self.leased_limits().filter_map(|before| {
-            let after = next.limit(before.id)?;
-            (after.revision != before.revision).then_some((before, after))
-        });
-        changed
-            .filter_map(|(before, after)| {
-                let left =
-                    rescale_lease(&Self::held_of(before, host), before, after, now, self.rules)?;
-                let floor = left.floor.min(self.reserved_floor(after, host));
-                Some(Grant { floor, ..left })
-            })
-            .collect()
     }
 }

@@ -24,7 +24,7 @@ use super::{
     state::Leader,
 };
 use crate::{
-    allocation::tolerance,
+    allocation::{places, tolerance},
     record::EnvelopeRecord,
     rules::Mutation,
     share::{ShareRequest, divide},
@@ -137,10 +137,7 @@ impl Leader {
 
     /// Returns the floors, also those that wait for room, and at least the burst for a packet on each host.
     fn never_lent(&self, limit: &Limit) -> Amount {
-        let hosts = match limit.is_divisible {
-            true => self.roster.members.len() as u64,
-            false => 1,
-        };
+        let hosts = self.roster.members.len().min(places(limit, limit.budget)) as u64;
         let packets = Amount {
             burst: Units(limit.smallest_burst.0.saturating_mul(hosts)),
             ..Amount::ZERO

@@ -33,6 +33,7 @@ mod proposal;
 mod roster;
 mod state;
 mod takeover;
+mod turns;
 mod view;
 mod voter_change;
 

@@ -1,7 +1,7 @@
 //! The planner: it computes the next share of each node, for changed limits only.
 //!
 //! The plan of a limit depends on the participants, their demands and usual rates, the limit's
-//! page in the ledger, and the policy. While none of these changes, the plan equals the latest
+//! page in the ledger, its turns, and the policy. While none of these changes, the plan equals the latest
 //! proposal and is not computed again.
 
 use alloc::{borrow::Cow, vec::Vec};
@@ -88,6 +88,7 @@ impl Leader {
         let participants = self.participants(now);
         self.planner.demands.0.settle();
         self.planner.usual_rates.0.settle();
+        self.take_turns(&participants, now);
         // A joining node changes the amounts and the reserved floors of the others.
         let is_joining = !self.roster.admissions.is_empty();
         let is_outdated = self.planner.cache.0.is_outdated
@@ -199,6 +200,7 @@ impl Leader {
         let demands = self.planner.demands.0.of_limit(leased.slot);
         let usual_rates = self.planner.usual_rates.0.of_limit(leased.slot);
         let ignores_usual = self.rules.breaks(Mutation::IgnoredUsual);
+        let turns = self.turns.get(&leased.id);
         let inputs = participants.iter().filter(shares).map(|participant| {
             let holding = holdings.get(participant.slot.index());
             AllocationInput {
@@ -212,6 +214,7 @@ impl Leader {
                     .filter(|_| !ignores_usual)
                     .unwrap_or_default(),
                 reserved: self.reserved_for(participant, limit, is_hot),
+                has_turn: turns.is_none_or(|turns| turns.has_place(participant.node)),
                 holding: holding.unwrap_or(&Holding::NOTHING),
             }
         });

@@ -13,8 +13,10 @@
 //! it, and does not propose under an older policy. Without that, nodes return to a budget that was
 //! lowered, although the lower one was already guaranteed.
 //!
-//! A limit whose units have changed starts with an empty bucket on every node, and with the
+//! A limit whose units have changed gets a new bucket on every node, with the
 //! [converted](crate::carry) rest of the node's lease, which is less than the amount in the ledger.
+//! The first commit under a policy fills the buckets of its new limits. Its shares add up to at most
+//! the budget, so the fleet gets one burst. A later commit could fill a share that another node has spent.
 //!
 //! A lowered limit is proposed at once. Amounts above it that nodes still hold, in particular
 //! floors, stay in the ledger until the nodes acknowledge less. The limit is *pending* while the
@@ -112,8 +114,46 @@ impl Leader {
         if (is_ready || all_have_it || now - since >= patience)
             && let Some(prepared) = self.policies.next.take()
         {
+            let is_first = !is_ready && !self.is_enforced_anywhere(prepared.version);
+            let replaced = is_first.then_some(self.policies.version);
             self.policies.unrecorded = Some(prepared.version);
             self.set_policy(prepared.version, prepared.policy);
+            self.policies.replaced = replaced;
+        }
+    }
+
+    /// Returns true if a member reports that it enforces a policy.
+    fn is_enforced_anywhere(&self, version: PolicyVersion) -> bool {
+        let members = self.roster.members.values();
+        let mut reports = members.filter_map(|member| member.last_report);
+        reports.any(|last| last.policy == version)
+    }
+
+    /// Makes the default bursts fit the number of members.
+    pub(super) fn follow_members(&mut self) {
+        let members = self.roster.members.len();
+        if self.policies.sized_for != members && self.policies.size_bursts(members) {
+            for limit in coordinated(&self.policies.active) {
+                self.book.begin_limit(limit.id, limit.scale, limit.budget);
+            }
+        }
+    }
+
+    /// Converts the demands to the units of the next policy, so that its first plan follows the traffic.
+    fn convert_demands(&mut self, next: &Policy) {
+        for limit in coordinated(next) {
+            let known = self
+                .book
+                .limit_slot(limit.id)
+                .zip(self.book.scale(limit.id));
+            let Some((slot, scale)) = known.filter(|(_, scale)| *scale != limit.scale) else {
+                continue;
+            };
+            self.planner.demands.0.rescale(slot, scale, limit.scale);
+            self.planner.usual_rates.0.rescale(slot, scale, limit.scale);
+            for member in self.roster.members.values_mut() {
+                member.count_mut(slot).meter.rescale(scale, limit.scale);
+            }
         }
     }
 
@@ -192,7 +232,10 @@ impl Leader {
         let is_pending = self.pending().next().is_some();
         self.policies.capacity.follow(&policy, is_pending);
         self.policies.version = version;
+        self.convert_demands(&policy);
         self.policies.active = with_excess(policy, self.rules);
+        self.policies.size_bursts(self.roster.members.len());
+        self.policies.replaced = None;
         self.policies.since = self.proposals.latest.next();
         if self
             .policies
@@ -202,8 +245,7 @@ impl Leader {
         {
             self.policies.next = None;
         }
-        // On each node, a limit with changed units starts with an empty bucket and the rest of its
-        // lease.
+        // On each node, a limit with changed units has only the rest of its lease.
         self.proposals.renewal_forced = true;
         if self.book.set_limits(coordinated(&self.policies.active)) {
             self.voters.drop_bases(self.proposals.latest);

@@ -32,6 +32,9 @@ type Registers = Vec<Shared<RegisterUpdate>>;
 impl Leader {
     /// Records the plan in the ledger, and sends each node its part and each voter the register.
     pub(super) fn propose(&mut self, mut plan: Plan, now: Nanos) {
+        if self.proposals.committed >= self.policies.since {
+            self.policies.replaced = None;
+        }
         self.proposals.latest = self.proposals.latest.next();
         self.roster.mark_removals_proposed(self.proposals.latest);
         self.proposals.sent_at = now;
@@ -195,6 +198,7 @@ impl Leader {
             },
             leader: self.node,
             policy: self.policies.version,
+            replaced: self.policies.replaced,
             anchor,
             lease,
             membership,

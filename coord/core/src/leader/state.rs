@@ -1,10 +1,13 @@
 //! A leader: its inputs, its commands, and the parts between which it passes them.
 
-use alloc::{collections::VecDeque, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, VecDeque},
+    vec::Vec,
+};
 use core::time::Duration;
 
 use weir_model::{
-    Generation, Nanos, NodeId, Policy, PolicyVersion, Term,
+    Generation, LimitId, Nanos, NodeId, Policy, PolicyVersion, Term,
     message::{Ack, Commit, FromNode, ProposalId, Refuse, Report, Shared, ToNode},
     partition::{Table, Version},
 };
@@ -23,6 +26,7 @@ use super::parts::{
     roster::Roster,
     voters::Voters,
 };
+use super::turns::Turns;
 use crate::{
     book::Book,
     partitions::Partitions,
@@ -160,6 +164,8 @@ pub struct Leader {
     pub(super) proposals: Proposals,
     pub(super) hot: HotKeys,
     pub(super) debts: Debts,
+    /// The turns of the limits whose burst lacks a packet for each participant.
+    pub(super) turns: BTreeMap<LimitId, Turns>,
     pub(super) loans: Loans,
     pub(super) partitions: Partitions,
     pub(super) comparison: Cached<Comparison>,
@@ -184,7 +190,8 @@ impl Leader {
     /// Starts a term like [`Leader::new`], with other rules.
     #[must_use]
     pub fn with_rules(term_start: TermStart, timing: Timing, rules: Rules, now: Nanos) -> Self {
-        let policies = Policies::new(term_start.policy, term_start.in_force, rules);
+        let mut policies = Policies::new(term_start.policy, term_start.in_force, rules);
+        policies.size_bursts(term_start.members.len());
         let record = term_start.record;
         let voters = Voters::new(record.voters.clone(), rules);
         let needs_promises = !voters.is_empty();
@@ -202,6 +209,7 @@ impl Leader {
             proposals: Proposals::new(now),
             hot: HotKeys::default(),
             debts: Debts::default(),
+            turns: BTreeMap::new(),
             loans: Loans::new(record.loan, now),
             partitions: Partitions::new(record.term, rules),
             comparison: Cached(Comparison::default()),
@@ -495,6 +503,7 @@ impl Leader {
         self.follow_loans(now);
         self.admit();
         self.advance_removals();
+        self.follow_members();
         if self.awaits_answers(now) && now - self.proposals.sent_at < self.timing.proposal_timeout()
         {
             return;

@@ -166,7 +166,7 @@ pub enum HostUpdate {
     ForgetTerm(Term),
     /// This node's roster record; `None` if it is not a member.
     Member(Option<MemberRecord>),
-    /// The number of members, among which is this node; 0 if this host is a copy of a member.
+    /// The number of members, among which is this node; 0 if this host was removed, or is a copy of a member.
     RosterSize(u32),
 }
 

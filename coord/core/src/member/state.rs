@@ -217,8 +217,15 @@ impl Member {
         self.request(Request::Resign);
         self.membership = Membership::Candidate;
         self.follow();
-        self.roster_size = 0;
+        self.end_kept_shares();
         Some(HostUpdate::Member(None))
+    }
+
+    /// Tells the host that it keeps no share, since it will not join again by itself.
+    fn end_kept_shares(&mut self) {
+        self.roster_size = 0;
+        self.outputs
+            .push_back(Output::UpdateHost(HostUpdate::RosterSize(0)));
     }
 
     /// Returns the update for a host that has never registered, since a host at `address` has its identity. It is a copy
@@ -301,6 +308,7 @@ impl Member {
                 self.log(Event::Removed);
                 self.resign("it was removed");
                 self.request(Request::Resign);
+                self.end_kept_shares();
                 Membership::Removed
             }
             (None, membership) => membership,

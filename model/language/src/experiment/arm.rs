@@ -9,7 +9,7 @@ use weir_model::{
 
 use super::{
     documents::{Documents, parse_requests, sentence},
-    outline::{Outline, inline},
+    outline::{ON_EXPIRY, Outline, has_default_expiry, inline},
     splittable::{self, MAX_EDITS},
     users::{self, User},
 };
@@ -223,6 +223,10 @@ impl Override<'_> {
         if KINDS.iter().any(|kind| self.keys.contains_key(*kind)) {
             after.retain(|key, _| !KINDS.contains(&key.as_str()));
         }
+        // The stored default belongs to the former promise.
+        if self.keys.contains_key("promise") && has_default_expiry(before) {
+            after.remove(ON_EXPIRY);
+        }
         after.extend(self.keys.clone());
         Some(Edit {
             section,
@@ -313,7 +317,9 @@ fn check_packets(edits: &mut Vec<Edit>, in_force: &Documents<'_>) -> Result<(), 
     let text = in_force.limits_with(edits)?;
     let draft = Scope::Fleet.draft(text.as_deref().unwrap_or(in_force.limits));
     let after = draft.outcome.into_result().map_err(|all| sentence(&all))?;
-    let before = crate::parse(in_force.limits).map_err(|all| sentence(&all))?;
+    // With the same defaults, so that those which the stored document lacks are no change.
+    let before = Scope::Fleet.draft(in_force.limits).outcome.into_result();
+    let before = before.map_err(|all| sentence(&all))?;
     let changed = weir_model::change::changes(&before, &after);
     edits.retain(|edit| {
         !edit.section.is_for_packets() || changed.iter().any(|(name, _)| *name == edit.name)
@@ -321,7 +327,15 @@ fn check_packets(edits: &mut Vec<Edit>, in_force: &Documents<'_>) -> Result<(), 
     let stored = Outline::of(&draft.document);
     for edit in edits.iter_mut().filter(|one| one.section.is_for_packets()) {
         splittable::check_packet_limit(&edit.name, [&before, &after])?;
+        // An arm differs only in what it names, also if the entry in force lacks this default.
+        let has_no_expiry = |keys: &Keys| !keys.contains_key(ON_EXPIRY);
+        let lacks_default = [&edit.before, &edit.after]
+            .iter()
+            .all(|keys| keys.as_ref().is_some_and(has_no_expiry));
         edit.after = stored.entry(edit.section, &edit.name).cloned();
+        if let Some(keys) = edit.after.as_mut().filter(|_| lacks_default) {
+            keys.remove(ON_EXPIRY);
+        }
     }
     Ok(())
 }

@@ -72,7 +72,7 @@ impl<'t> Documents<'t> {
     pub fn standing(&self, experiment: &Experiment) -> Standing {
         let is_in_force = |arm: &Arm| {
             entries_of(experiment, arm)
-                .all(|((section, name), keys)| self.outline(section).entry(section, name) == keys)
+                .all(|((section, name), keys)| self.outline(section).has(section, name, keys))
         };
         // An arm may need entries that it does not change, such as the service of its route.
         let is_valid = |arm: &Arm| match self.requests_with(&arm.edits) {
@@ -93,7 +93,7 @@ impl<'t> Documents<'t> {
         let entries: BTreeMap<_, _> = entries_of(experiment, &experiment.arms[arm]).collect();
         let differing = entries
             .into_iter()
-            .filter(|&((section, name), keys)| self.outline(section).entry(section, name) != keys);
+            .filter(|&((section, name), keys)| !self.outline(section).has(section, name, keys));
         let texts = Vec::from_iter(differing.map(|((section, name), keys)| {
             let table = section.table();
             let Some(keys) = keys else {
@@ -156,11 +156,11 @@ fn edited(
 ) -> Result<Option<String>, String> {
     let mut outline = None;
     for edit in edits {
-        let found = in_force.entry(edit.section, &edit.name);
-        if edit.section.is_for_packets() != is_for_packets || found == edit.after.as_ref() {
+        let has = |keys: &Option<Keys>| in_force.has(edit.section, &edit.name, keys.as_ref());
+        if edit.section.is_for_packets() != is_for_packets || has(&edit.after) {
             continue;
         }
-        if found != edit.before.as_ref() {
+        if !has(&edit.before) {
             let (table, name) = (edit.section.table(), &edit.name);
             return Err(format!(
                 "{table} \"{name}\" has changed since the experiment began"

@@ -8,6 +8,9 @@ use std::{
 use toml::de::{DeTable, DeValue};
 use weir_model::experiment::{Edit, Keys, Section};
 
+/// The key that `weir apply` adds to most packet limits. Revisions of release 0.8.0 lack it.
+pub(super) const ON_EXPIRY: &str = "on_expiry";
+
 /// The content of a document, without its comments and layout.
 #[derive(Clone, Default)]
 pub(super) struct Outline {
@@ -43,6 +46,15 @@ impl Outline {
         self.all(section).find(|entry| name(entry) == Some(wanted))
     }
 
+    /// Returns true if an entry has these keys, or is missing as they are. The default `on_expiry` makes no difference.
+    pub(super) fn has(&self, section: Section, name: &str, keys: Option<&Keys>) -> bool {
+        let found = self.entry(section, name);
+        match found.zip(keys) {
+            Some((found, keys)) => without_default(found).eq(without_default(keys)),
+            None => found == keys,
+        }
+    }
+
     fn all(&self, section: Section) -> impl Iterator<Item = &Keys> {
         self.entries.get(section.table()).into_iter().flatten()
     }
@@ -72,6 +84,17 @@ impl fmt::Display for Outline {
         }
         Ok(())
     }
+}
+
+/// Returns true if an entry has the `on_expiry` that it would get without the key.
+pub(super) fn has_default_expiry(keys: &Keys) -> bool {
+    let has = |key: &str, value: &str| keys.get(key).is_some_and(|found| found == value);
+    has(ON_EXPIRY, "\"keep\"") && !has("promise", "\"strict\"")
+}
+
+fn without_default(keys: &Keys) -> impl Iterator<Item = (&String, &String)> {
+    let has_default = has_default_expiry(keys);
+    (keys.iter()).filter(move |(key, _)| !has_default || *key != ON_EXPIRY)
 }
 
 /// Returns the name of an entry. No name has a character that needs an escape.

@@ -88,7 +88,9 @@ pub fn rollout(
 fn packet_edits(text: &str, in_force: &Documents<'_>) -> Result<Vec<Edit>, String> {
     let draft = Scope::Fleet.draft(text);
     let after = draft.outcome.into_result().map_err(|all| sentence(&all))?;
-    let before = crate::parse(in_force.limits).map_err(|all| sentence(&all))?;
+    // With the same defaults, so that those which the stored document lacks are no change.
+    let before = Scope::Fleet.draft(in_force.limits).outcome.into_result();
+    let before = before.map_err(|all| sentence(&all))?;
     let changes = change::changes(&before, &after);
     check_count(changes.len())?;
     let outline = Outline::of(&draft.document);

@@ -85,6 +85,8 @@ fn only_a_change_of_its_entries_ends_an_experiment() {
             "\"login-per-client\"",
             Standing::Comparable,
         ),
+        // `weir apply` adds this to the text that an earlier release has stored.
+        ("burst", "on_expiry = 'keep'\nburst", Standing::Comparable),
         ("60 packets", "20 packets", Standing::Adopted(1)),
         ("60 packets", "30 packets", Standing::Superseded),
         ("443", "444", Standing::Superseded),

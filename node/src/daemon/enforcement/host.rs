@@ -6,7 +6,7 @@ use tracing::{error, info, warn};
 use weir_coord::broken;
 use weir_coord_core::{
     follower::Grant,
-    host::{Host, Preparation, SavedFloor},
+    host::{FirstGrant, Host, Preparation, SavedFloor},
 };
 use weir_loader::{Dataplane, DataplaneError, GrantRequest, InstallOutcome, PreparedTables};
 use weir_model::{
@@ -53,9 +53,18 @@ fn kernel_expiry(expires: Nanos) -> Nanos {
     }
 }
 
+fn grant_request(grant: &Grant) -> GrantRequest {
+    GrantRequest {
+        limit: grant.limit,
+        amount: grant.amount,
+        floor: grant.floor,
+        expires: kernel_expiry(grant.expires),
+    }
+}
+
 /// Returns true if keys of limits with `keep` get their share before this host has read the roster, as after a reboot.
-fn keeps_key_shares(state_file: &StateFile, policy: &Policy) -> bool {
-    state_file.members() > 0 && !state_file.has_given_up() && policy.fleet.forget_after.is_none()
+fn keeps_key_shares(state_file: &StateFile) -> bool {
+    state_file.members() > 0 && !state_file.has_given_up()
 }
 
 impl LocalHost {
@@ -90,7 +99,7 @@ impl LocalHost {
     /// Puts the changed lists of the active policy in force once they are built, and then copies them to the second side.
     pub(super) fn follow_lists(&mut self, active: &PolicyDocument) {
         if self.has_changed_lists {
-            let loaded = self.load(active);
+            let loaded = self.load(active, &[]);
             self.has_changed_lists = matches!(loaded, Ok(false));
             if let Err(error) = loaded {
                 error!(%error, "cannot enforce the changed lists here; keeping the previous ones");
@@ -139,18 +148,26 @@ impl LocalHost {
             return Ok(false);
         }
         self.prepared = None;
-        dataplane.set_keeps_key_shares(keeps_key_shares(&self.state_file, &document.policy));
+        dataplane.set_keeps_key_shares(keeps_key_shares(&self.state_file));
         let tables = (self.staging).write(document, &mut self.state_file.lists, dataplane)?;
         self.prepared = tables.map(|tables| (document.clone(), tables));
         Ok(self.prepared.is_some())
     }
 
-    /// Activates a policy, prepared or not. Returns false while its lists are not ready.
-    fn load(&mut self, document: &PolicyDocument) -> Result<bool, StagingError> {
+    /// Activates a policy, prepared or not, whose new buckets begin with `first`. Returns false while its lists are not
+    /// ready.
+    fn load(
+        &mut self,
+        document: &PolicyDocument,
+        first: &[FirstGrant],
+    ) -> Result<bool, StagingError> {
         if !self.write(document)? {
             return Ok(false);
         }
         if let Some(((_, tables), dataplane)) = self.prepared.take().zip(self.dataplane.as_mut()) {
+            let first = first.iter();
+            let first = Vec::from_iter(first.map(|one| (grant_request(&one.grant), one.tokens)));
+            dataplane.start_buckets(&tables, &first)?;
             dataplane.activate_prepared(&document.policy, tables)?;
             self.staging.activated();
         }
@@ -162,7 +179,7 @@ impl LocalHost {
         let Some(dataplane) = &mut self.dataplane else {
             return Ok(());
         };
-        dataplane.set_keeps_key_shares(keeps_key_shares(&self.state_file, &active.policy));
+        dataplane.set_keeps_key_shares(keeps_key_shares(&self.state_file));
         dataplane.update_key_shares(&active.policy)
     }
 
@@ -202,15 +219,7 @@ impl Host for LocalHost {
         let Some(dataplane) = &mut self.dataplane else {
             return Some(grants.to_vec());
         };
-        let requests: Vec<GrantRequest> = grants
-            .iter()
-            .map(|grant| GrantRequest {
-                limit: grant.limit,
-                amount: grant.amount,
-                floor: grant.floor,
-                expires: kernel_expiry(grant.expires),
-            })
-            .collect();
+        let requests = Vec::from_iter(grants.iter().map(grant_request));
         let outcomes = match dataplane.install(&requests) {
             Ok(outcomes) => outcomes,
             Err(error) => {
@@ -226,6 +235,12 @@ impl Host for LocalHost {
             }
         }
         Some(installed)
+    }
+
+    fn fill(&mut self, limits: &[LimitId]) {
+        if let Some(Err(error)) = self.dataplane.as_ref().map(|maps| maps.fill(limits)) {
+            error!(%error, "could not fill the buckets of the new limits");
+        }
     }
 
     fn hot_keys(&self) -> Vec<HotKey> {
@@ -312,13 +327,13 @@ impl Host for LocalHost {
         }
     }
 
-    fn activate(&mut self, document: &PolicyDocument) -> bool {
+    fn activate(&mut self, document: &PolicyDocument, first: &[FirstGrant]) -> bool {
         let PolicyDocument {
             version, policy, ..
         } = document;
         let traced = self.trace.as_ref().filter(|(traced, _)| traced == version);
         let activating = traced.map(|(_, trace)| trace.activate());
-        let activated = self.load(document);
+        let activated = self.load(document, first);
         drop(activating);
         if matches!(activated, Ok(false)) {
             info!(%version, "the policy waits for its lists; keeping the previous one");

@@ -394,6 +394,7 @@ fn propose(generation: u64, lease: Duration) -> ToNode {
         position: position(generation),
         leader: NodeId::from_u128(8),
         policy: PolicyVersion(1),
+        replaced: None,
         anchor: Timestamp {
             incarnation: Incarnation(generation),
             at: weir_loader::now(),

@@ -145,6 +145,7 @@ impl Files {
         let request = v1::ApplyRequest {
             document: file.text.clone(),
             dry_run: false,
+            is_stored: true,
             expected_version: Some(own.state.version.0),
             confirm_within_ms: trial.map(millis),
             author: Some(author_of(file.author.as_ref())),

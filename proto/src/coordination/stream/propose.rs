@@ -85,6 +85,7 @@ fn change(last: &Propose, propose: &Propose) -> Option<v1::ProposeChange> {
     let is_alike = propose.position.term == last.position.term
         && propose.leader == last.leader
         && propose.policy == last.policy
+        && propose.replaced == last.replaced
         && propose.anchor.incarnation == last.anchor.incarnation
         && propose.lease == last.lease
         && propose.membership == last.membership

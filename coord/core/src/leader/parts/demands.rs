@@ -6,7 +6,7 @@
 
 use alloc::vec::Vec;
 
-use weir_model::UnitsPerSecond;
+use weir_model::{Scale, UnitsPerSecond};
 
 use crate::book::{LimitSlot, NodeSlot};
 
@@ -110,6 +110,15 @@ impl Demands {
     /// Returns the demands of all nodes for one limit.
     pub(crate) fn of_limit(&self, limit: LimitSlot) -> DemandsOf<'_> {
         DemandsOf(self.table.get(limit.index()).map_or(&[], Vec::as_slice))
+    }
+
+    /// Converts the demands for a limit to other units.
+    pub(crate) fn rescale(&mut self, limit: LimitSlot, from: Scale, to: Scale) {
+        self.settle();
+        let row = self.table.get_mut(limit.index()).into_iter().flatten();
+        for demand in row.filter(|demand| **demand != UNKNOWN) {
+            *demand = from.convert(*demand, to).min(UNKNOWN - 1);
+        }
     }
 
     /// Clears the demands in a slot that now belongs to another limit.

@@ -12,7 +12,12 @@ use crate::{
 pub(crate) struct Policies {
     /// The version of the active policy.
     pub(crate) version: PolicyVersion,
+    /// The active policy, with the default bursts for the present members.
     pub(crate) active: Policy,
+    /// The number of members for which those bursts were made.
+    pub(crate) sized_for: usize,
+    /// See [`Propose::replaced`](weir_model::message::Propose::replaced).
+    pub(crate) replaced: Option<PolicyVersion>,
     /// The first proposal under the active policy.
     pub(crate) since: Generation,
     /// The latest policy that an earlier leader is known to have activated.
@@ -37,6 +42,8 @@ impl Policies {
         Self {
             version,
             active: with_excess(policy, rules),
+            sized_for: 0,
+            replaced: None,
             since: Generation(1),
             adopted: recorded.version,
             next: None,
@@ -44,6 +51,22 @@ impl Policies {
             capacity,
             has_many_former: false,
         }
+    }
+
+    /// Makes the default bursts fit this number of members. Returns true if any has changed.
+    pub(crate) fn size_bursts(&mut self, members: usize) -> bool {
+        self.sized_for = members;
+        let members = u32::try_from(members).unwrap_or(u32::MAX);
+        let limits = &self.active.limits;
+        let has_changed = (limits.iter()).any(|limit| limit.budget_for(members) != limit.budget);
+        if has_changed {
+            let sized = limits.iter().map(|limit| Limit {
+                budget: limit.budget_for(members),
+                ..limit.clone()
+            });
+            self.active.limits = sized.collect();
+        }
+        has_changed
     }
 }
 

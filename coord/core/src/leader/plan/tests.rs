@@ -64,7 +64,8 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// Creates a limit. Number 0 prefers known sources, number 1 is elastic, and a rate that is a multiple of 3 has finer units.
+/// Creates a limit. Number 0 prefers known sources, number 1 is elastic, hosts take turns at number 2, and a
+/// rate that is a multiple of 3 has finer units.
 pub(in crate::leader) fn limit(number: usize, rate: u64) -> Limit {
     let name = format!("limit-{number}");
     let scale = Scale {
@@ -74,14 +75,14 @@ pub(in crate::leader) fn limit(number: usize, rate: u64) -> Limit {
         rate: UnitsPerSecond(rate << scale.fraction_bits),
         burst: Units(burst << scale.fraction_bits),
     };
-    let is_divisible = number != 2;
+    let has_floors = number != 2;
+    let burst = if has_floors { rate / 5 + 10 } else { 2 };
     Limit {
-        floor: if is_divisible {
+        floor: if has_floors {
             amount(rate / 100, 1)
         } else {
             Amount::ZERO
         },
-        is_divisible,
         prefers_known: number == 0,
         promise: if number == 1 {
             Promise::Elastic
@@ -89,7 +90,7 @@ pub(in crate::leader) fn limit(number: usize, rate: u64) -> Limit {
             Promise::Strict
         },
         excess: (number == 1).then_some(PartsPerMillion(100_000)),
-        ..Limit::strict(&name, scale, amount(rate, rate / 5 + 10))
+        ..Limit::strict(&name, scale, amount(rate, burst))
     }
 }
 
@@ -104,7 +105,6 @@ fn keyed(promise: Promise, rate: u64) -> Limit {
     Limit {
         per: Some(Key::default()),
         floor: part(limit.budget, parts),
-        is_divisible: false,
         promise,
         excess: (promise == Promise::Elastic).then_some(PartsPerMillion(100_000)),
         ..limit

@@ -44,6 +44,7 @@ fn acknowledges(enforcement: &mut Enforcement, policy: PolicyVersion, generation
         position,
         leader: NodeId::from_u128(1),
         policy,
+        replaced: None,
         anchor: Timestamp {
             incarnation: Incarnation(1),
             at: weir_loader::now(),
