@@ -53,6 +53,7 @@ pub const SCENARIOS: &[&str] = &[
     "kept-shares",
     "kept-shares-for-minutes",
     "no-planned-gap",
+    "defaults",
     "lock-cut-off",
     "locks",
     "take-over",

@@ -4,6 +4,7 @@ mod bans;
 mod broken;
 mod catalogue;
 mod declared;
+mod defaults;
 mod expect;
 mod experiment;
 mod floods;

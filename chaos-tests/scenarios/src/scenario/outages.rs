@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result};
 use super::{
     options::Options,
     reading::while_reading,
-    testbed::{RATE, even, packets},
+    testbed::{RATE, packets},
 };
 use crate::{
     clock,
@@ -19,9 +19,9 @@ use crate::{
     stage::Stage,
 };
 
-const HOSTS: usize = 3;
-/// The clients' traffic, as a part of the budget.
-const LOAD: f64 = 0.25;
+pub(super) const HOSTS: usize = 3;
+/// The clients' packets a second at each host: a quarter of the budget in all.
+const LOAD: f64 = RATE / 4.0 / HOSTS as f64;
 /// The time in which the last packets arrive, and in which shares follow new traffic.
 const SETTLING: Duration = Duration::from_millis(700);
 /// The number of threads that keep the processors busy.
@@ -30,9 +30,13 @@ const BUSY_THREADS: usize = 4;
 pub(super) fn short(fleet: &mut Fleet, _: &Path, _: &Options) -> Result<Vec<Finding>> {
     let mut stage = prepare(fleet, "keep")?;
     let outage = Duration::from_secs(6);
-    lost(fleet, &mut stage, "all daemons and ZooKeeper", |fleet| {
-        down(fleet, &[0, 1, 2], true, outage)
-    })
+    lost(
+        fleet,
+        &mut stage,
+        LOAD,
+        "all daemons and ZooKeeper",
+        |fleet| down(fleet, &[0, 1, 2], true, outage),
+    )
     .map(Vec::from)
 }
 
@@ -40,16 +44,24 @@ pub(super) fn minutes(fleet: &mut Fleet, _: &Path, _: &Options) -> Result<Vec<Fi
     let mut stage = prepare(fleet, "keep")?;
     let minute = Duration::from_secs(60);
     let findings = [
-        lost(fleet, &mut stage, "a follower", |fleet| {
+        lost(fleet, &mut stage, LOAD, "a follower", |fleet| {
             down(fleet, &[(fleet.leader()? + 1) % HOSTS], false, minute)
         })?,
-        lost(fleet, &mut stage, "the leader and ZooKeeper", |fleet| {
-            down(fleet, &[fleet.leader()?], true, minute)
-        })?,
-        lost(fleet, &mut stage, "all daemons and ZooKeeper", |fleet| {
-            down(fleet, &[0, 1, 2], true, minute)
-        })?,
-        progress::step("a flood", || excess(fleet, &mut stage))?,
+        lost(
+            fleet,
+            &mut stage,
+            LOAD,
+            "the leader and ZooKeeper",
+            |fleet| down(fleet, &[fleet.leader()?], true, minute),
+        )?,
+        lost(
+            fleet,
+            &mut stage,
+            LOAD,
+            "all daemons and ZooKeeper",
+            |fleet| down(fleet, &[0, 1, 2], true, minute),
+        )?,
+        progress::step("a flood", || excess(fleet, &mut stage, RATE, RATE / 4.0))?,
     ];
     Ok(findings.concat())
 }
@@ -62,10 +74,10 @@ pub(super) fn planned(fleet: &mut Fleet, _: &Path, _: &Options) -> Result<Vec<Fi
         })
     };
     let findings = [
-        lost(fleet, &mut stage, "other programs", |fleet| {
+        lost(fleet, &mut stage, LOAD, "other programs", |fleet| {
             in_turn(fleet, Fleet::upgrade_programs)
         })?,
-        lost(fleet, &mut stage, "another `management`", |fleet| {
+        lost(fleet, &mut stage, LOAD, "another `management`", |fleet| {
             in_turn(fleet, |fleet, host| fleet.open_for_management(host, 51_820))
         })?,
     ];
@@ -88,7 +100,12 @@ fn prepare(fleet: &Fleet, on_expiry: &str) -> Result<Stage> {
 }
 
 /// Kills daemons, and ZooKeeper too if that is wanted. Starts them again after the outage.
-fn down(fleet: &mut Fleet, hosts: &[usize], has_zookeeper: bool, outage: Duration) -> Result<()> {
+pub(super) fn down(
+    fleet: &mut Fleet,
+    hosts: &[usize],
+    has_zookeeper: bool,
+    outage: Duration,
+) -> Result<()> {
     let servers = if has_zookeeper {
         0..fleet.ensemble.len()
     } else {
@@ -106,15 +123,16 @@ fn down(fleet: &mut Fleet, hosts: &[usize], has_zookeeper: bool, outage: Duratio
     fleet.settle()
 }
 
-/// Counts the packets that clients send and lose during an event.
-fn lost(
+/// Counts the packets that clients send and lose during an event, at this rate for each host.
+pub(super) fn lost(
     fleet: &mut Fleet,
     stage: &mut Stage,
+    rate: f64,
     what: &str,
     event: impl FnOnce(&mut Fleet) -> Result<()>,
 ) -> Result<[Finding; 2]> {
     let begin = clock::this_bin();
-    stage.shape(&even(HOSTS, LOAD));
+    stage.shape(&[rate; HOSTS]);
     progress::step(what, || {
         while_reading(
             || stage.read(),
@@ -141,9 +159,14 @@ fn lost(
 }
 
 /// Floods a fleet in which one daemon is dead, and compares the excess with the one that `weir status` names.
-fn excess(fleet: &mut Fleet, stage: &mut Stage) -> Result<[Finding; 2]> {
+pub(super) fn excess(
+    fleet: &mut Fleet,
+    stage: &mut Stage,
+    rate: f64,
+    burst: f64,
+) -> Result<[Finding; 2]> {
     const FLOOD: Duration = Duration::from_secs(10);
-    stage.shape(&even(HOSTS, 2.5));
+    stage.shape(&[2.5 * rate / HOSTS as f64; HOSTS]);
     let (named, bins) = while_reading(
         || stage.read(),
         || {
@@ -168,14 +191,14 @@ fn excess(fleet: &mut Fleet, stage: &mut Stage) -> Result<[Finding; 2]> {
         .admitted()
         .map(|series| series.rate(bins.clone()))
         .sum::<f64>()
-        - RATE;
+        - rate;
     // The buckets may be full at the beginning.
-    let bursts = 2.0 * (RATE / 4.0) / FLOOD.as_secs_f64();
+    let bursts = 2.0 * burst / FLOOD.as_secs_f64();
     Ok([
         Finding::new(
             "the kept share in `weir status`",
             named,
-            (RATE / HOSTS as f64 - 1.0, RATE / 2.0),
+            (rate / HOSTS as f64 - 1.0, rate / 2.0),
             "packets/s",
         ),
         Finding::new(
@@ -204,6 +227,6 @@ fn beside_busy_processors(act: impl FnOnce() -> Result<()>) -> Result<()> {
     })
 }
 
-fn pass(time: Duration) -> Result<()> {
+pub(super) fn pass(time: Duration) -> Result<()> {
     clock::wait_until(clock::boot_time() + time)
 }

@@ -15,6 +15,8 @@ use crate::{finding::Finding, fleet::Fleet, progress};
 
 /// Maximum length of a failure's reason in the report; standard error has all of it.
 const MAX_REASON_LENGTH: usize = 160;
+/// The quota in the first requests file of a procedure with gates, which only has to show that they serve.
+const QUOTA_OF_PROCEDURES: u64 = 1_000;
 
 pub(crate) struct Scenario {
     pub name: &'static str,
@@ -35,11 +37,15 @@ pub(crate) enum Kind {
     Procedure {
         hosts: usize,
         servers: usize,
-        run: fn(&mut Fleet, &Path, &Options) -> Result<Vec<Finding>>,
+        run: Procedure,
     },
+    /// Runs a procedure on the ordinary fleet, with a gate on each host and a service behind them.
+    WithGates(Procedure),
     /// Runs a procedure on a new world under overload.
     World(regions::Procedure),
 }
+
+type Procedure = fn(&mut Fleet, &Path, &Options) -> Result<Vec<Finding>>;
 
 impl Scenario {
     /// Returns the report of a run that could not be played.
@@ -85,16 +91,16 @@ impl Scenario {
                 let needs = Needs {
                     hosts,
                     servers,
-                    broken_rule: options.broken_rule.clone(),
-                    former_daemon: options.former_daemon.clone(),
                     ..Needs::ORDINARY
                 };
-                // The procedure may change the fleet permanently, so no other scenario uses it.
-                let mut testbed = Testbed::for_needs(there.take(), &needs)?;
-                let fleet = &mut testbed.fleet;
-                let mut findings = run(fleet, directory, options).with_context(|| fleet.logs())?;
-                findings.extend(progress::step("recovery", || testbed.check_recovery())?);
-                (findings, None)
+                (perform(run, needs, there, directory, options)?, None)
+            }
+            Kind::WithGates(run) => {
+                let needs = Needs {
+                    quota: Some(QUOTA_OF_PROCEDURES),
+                    ..Needs::ORDINARY
+                };
+                (perform(run, needs, there, directory, options)?, None)
             }
             Kind::World(procedure) => {
                 drop(there.take());
@@ -110,4 +116,25 @@ impl Scenario {
             None => report,
         })
     }
+}
+
+/// Runs a procedure on a fleet with these needs, and then checks its recovery.
+fn perform(
+    run: Procedure,
+    needs: Needs,
+    there: &mut Option<Testbed>,
+    directory: &Path,
+    options: &Options,
+) -> Result<Vec<Finding>> {
+    let needs = Needs {
+        broken_rule: options.broken_rule.clone(),
+        former_daemon: options.former_daemon.clone(),
+        ..needs
+    };
+    // The procedure may change the fleet permanently, so no other scenario uses it.
+    let mut testbed = Testbed::for_needs(there.take(), &needs)?;
+    let fleet = &mut testbed.fleet;
+    let mut findings = run(fleet, directory, options).with_context(|| fleet.logs())?;
+    findings.extend(progress::step("recovery", || testbed.check_recovery())?);
+    Ok(findings)
 }

@@ -15,6 +15,7 @@ use std::time::Duration;
 use super::{
     bans,
     declared::Declared,
+    defaults,
     expect::Expect,
     experiment, floods, locks, operations, outages, regions,
     runner::{Kind, Scenario},
@@ -45,7 +46,7 @@ pub(crate) fn scenarios() -> impl Iterator<Item = &'static Scenario> {
         .chain(&regions::SCENARIOS)
 }
 
-const PROCEDURES: [Scenario; 13] = [
+const PROCEDURES: [Scenario; 14] = [
     Scenario {
         name: "kept-shares",
         story: "All daemons and ZooKeeper die under `keep`, and clients lose nothing.",
@@ -75,6 +76,12 @@ const PROCEDURES: [Scenario; 13] = [
             servers: 1,
             run: outages::planned,
         },
+    },
+    Scenario {
+        name: "defaults",
+        story: "The shortest files go through dead daemons, a minute without ZooKeeper and leader, changes and floods.",
+        is_short: false,
+        kind: Kind::WithGates(defaults::run),
     },
     Scenario {
         name: "lock-cut-off",
@@ -244,7 +251,7 @@ mod tests {
     fn declared(scenario: &Scenario) -> Option<fn(u64) -> Declared> {
         match scenario.kind {
             Kind::Declared(declare) | Kind::Repeated(declare) => Some(declare),
-            Kind::Procedure { .. } | Kind::World(_) => None,
+            Kind::Procedure { .. } | Kind::WithGates(_) | Kind::World(_) => None,
         }
     }
 
