@@ -214,17 +214,11 @@ fn absence(member: &Member) -> Option<String> {
 fn list_problems(list: &ListProblems) -> String {
     let ListProblems {
         path,
-        missing,
         faulty,
         differing,
+        ..
     } = list;
     let mut text = String::new();
-    if !missing.is_empty() {
-        text += &format!(
-            "\n{path} cannot be used on {}: none of its prefixes is active there, and no limit that blocks all but them\n",
-            missing.join(", ")
-        );
-    }
     if !faulty.is_empty() {
         text += &format!(
             "\n{path} is missing or has errors on {}: the last valid copy is active there\n",

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
+use weir_model::names::join_names;
 use weir_proto::admin::v1;
 
 /// A list that differs between hosts, or is invalid on some.
@@ -19,6 +20,16 @@ pub(crate) struct ListProblems {
 }
 
 impl ListProblems {
+    /// Returns a problem if a host has never had the list, so that its limits lack their effect there.
+    pub(super) fn problem(&self) -> Option<String> {
+        let hosts = join_names(self.missing.iter().map(String::as_str))?;
+        Some(format!(
+            "{} cannot be used on {hosts}: none of its prefixes is active there, and no limit that blocks all but them; \
+             `weir check` on that file says why",
+            self.path
+        ))
+    }
+
     /// Returns the lists with a problem, by path.
     pub(super) fn among(members: &[v1::Member]) -> Vec<Self> {
         let mut copies: BTreeMap<&str, Vec<(&str, &v1::PrefixList)>> = BTreeMap::new();
@@ -102,6 +113,11 @@ mod tests {
             faulty: names("c"),
             differing: names("b"),
         };
+        assert!(
+            fr.problem()
+                .is_some_and(|line| line.contains("/fr cannot be used on c"))
+        );
+        assert_eq!(us.problem(), None);
         assert_eq!(ListProblems::among(&members), [fr, us]);
     }
 }

@@ -144,9 +144,12 @@ impl Status {
     /// Returns the status of a fleet whose gates may have a problem.
     pub(crate) fn new(reply: v1::StatusReply, of_gates: Option<String>) -> Self {
         let now_s = unix_time().as_secs();
+        let lists = ListProblems::among(&reply.members);
+        let mut problems = problems::of_fleet(&reply, of_gates, now_s);
+        problems.extend(lists.iter().filter_map(ListProblems::problem));
         Self {
-            lists: ListProblems::among(&reply.members),
-            problems: problems::of_fleet(&reply, of_gates, now_s),
+            lists,
+            problems,
             warnings: [problems::of_limits(&reply), health::warnings(&reply, now_s)].concat(),
             requests_version: reply.requests_version.filter(|version| *version > 0),
             fleet_id: Some(reply.fleet_id).filter(|id| !id.is_empty()),
