@@ -105,7 +105,7 @@ impl Context for *mut __sk_buff {
     }
 }
 
-/// Returns true if IPsec has authenticated the packet. No sender can set that state.
+/// Returns true if the packet has passed an IPsec state of this host. No sender can set that state.
 #[inline(always)]
 fn is_decrypted(context: *mut __sk_buff) -> bool {
     let mut state = MaybeUninit::<bpf_xfrm_state>::uninit();

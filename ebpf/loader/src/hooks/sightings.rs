@@ -102,15 +102,7 @@ impl Sightings {
             else {
                 return (link.index, Tally::new(received));
             };
-            let (lag, excused) = match link.kind.as_str() {
-                "" => (LAGGING_CHECKS, 0),
-                // Each member may receive one frame of LACP a second, which the bond counts and consumes.
-                "bond" | "team" => (
-                    LAGGING_CHECKS,
-                    2 * topology.directly_below(link).len() as u64,
-                ),
-                _ => (0, 0),
-            };
+            let (lag, excused) = allowance(&link.kind, topology.directly_below(link).len());
             tally.add(received, lag, excused);
             (link.index, tally)
         });
@@ -138,6 +130,18 @@ impl Sightings {
             }));
         }
         problems
+    }
+}
+
+/// Returns the `lag` and `excused` of [`Tally::add`] for a kind of interface with this number of members.
+fn allowance(kind: &str, members: usize) -> (u32, u64) {
+    match kind {
+        "" => (LAGGING_CHECKS, 0),
+        // Each member may receive one frame of LACP a second, which the bond counts and consumes.
+        "bond" | "team" => (LAGGING_CHECKS, 2 * members as u64),
+        // These count and consume the keepalives and handshakes of any number of peers.
+        "wireguard" | "ppp" => (0, u64::MAX),
+        _ => (0, 0),
     }
 }
 
@@ -171,6 +175,16 @@ mod tests {
         assert_eq!(first_blind(&[110, 110], 0, 0), Some(1));
         assert_eq!(first_blind(&[104, 108, 112, 112], 0, 0), Some(3));
         assert_eq!(first_blind(&[109; 9], 0, 0), None);
+    }
+
+    #[test]
+    fn the_keepalives_of_an_idle_tunnel_are_no_evidence() {
+        let counters = Vec::from_iter((1..99).map(|second| 100 + 40 * second));
+        let blind = ["wireguard", "ppp", "veth"].map(|kind| {
+            let (lag, excused) = allowance(kind, 0);
+            first_blind(&counters, lag, excused)
+        });
+        assert_eq!(blind, [None, None, Some(1)]);
     }
 
     #[test]
