@@ -65,7 +65,9 @@ impl OutageTracker {
             self.is_on_floor = is_on_floor;
             if self.is_on_floor {
                 self.counts.floor_falls += 1;
-                warn!("all grants have expired; using floors until a leader commits again");
+                warn!(
+                    "all grants have expired; using kept shares and floors until a leader commits again"
+                );
             } else {
                 info!("using grants");
             }

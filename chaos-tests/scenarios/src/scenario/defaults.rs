@@ -8,6 +8,7 @@ use super::{
     options::Options,
     outages::{self, HOSTS, down, pass},
     quotas::without_refusal,
+    reading::while_reading,
     testbed::packets,
 };
 use crate::{
@@ -60,7 +61,9 @@ pub(super) fn run(fleet: &mut Fleet, _: &Path, _: &Options) -> Result<Vec<Findin
             down(fleet, &[fleet.leader()?], true, ZOOKEEPER_OUTAGE)
         })?,
         lost("changes of the limits", &|fleet| change_limits(fleet))?,
-        progress::step("a flood of requests", || flood_without_leader(fleet))?,
+        progress::step("a flood of requests", || {
+            while_reading(|| stage.read(), || flood_without_leader(fleet))
+        })?,
         progress::step("a flood of packets", || {
             let rate = PACKETS_PER_SECOND as f64;
             let findings = outages::excess(fleet, &mut stage, rate, rate / 10.0);
