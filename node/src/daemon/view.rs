@@ -521,7 +521,9 @@ impl View<'_> {
         member: &MemberView,
         share: &ShareView,
     ) -> Option<UnitsPerSecond> {
-        let most = kept_rate(limit, member, share, self.member_count())?;
+        // The share of a lone member is all that the fleet admits, so it cannot exceed the budget.
+        let members = Some(self.member_count()).filter(|members| *members != 1)?;
+        let most = kept_rate(limit, member, share, members)?;
         match member.record.node == self.node_info.node && limit.is_leased() {
             true => Some(self.enforcement.held_of(limit).floor.rate).filter(|rate| rate.0 > 0),
             false => Some(most),
