@@ -100,14 +100,15 @@ const SMOOTHING_PACKETS: u64 = 8;
 /// The multiple of its demand that a host then gets, if there is room.
 const UNSMOOTHED_FACTOR: u64 = 16;
 
-/// Raises the demands of a limit with a small burst, as long as half of the budget remains for all hosts alike.
+/// Raises the demands of a limit with a small burst, as long as half of the unused rate remains for all hosts alike.
 fn allow_for_random_arrivals(limit: &Limit, budget: Amount, requests: &mut [ShareRequest]) {
     let packets = SMOOTHING_PACKETS * requests.len() as u64;
     if limit.id.is_key() || budget.burst.0 >= limit.smallest_burst.0.saturating_mul(packets) {
         return;
     }
     let wanted: u128 = requests.iter().map(|one| u128::from(one.demand)).sum();
-    let raised = (wanted * u128::from(UNSMOOTHED_FACTOR)).min(u128::from(budget.rate.0 / 2));
+    let most = wanted.midpoint(budget.rate.0.into());
+    let raised = (wanted * u128::from(UNSMOOTHED_FACTOR)).min(most);
     if raised > wanted {
         for request in requests {
             // At most the budget, so the conversion cannot fail.

@@ -145,14 +145,14 @@ fn keep_is_stored_for_a_shared_limit_that_has_not_chosen() {
 #[test]
 fn only_a_default_burst_grows_with_the_members() {
     for (lines, expected) in [
-        ("rate = \"200 packets/s\"", [20.0, 150.0]),
+        ("rate = \"200 packets/s\"", [20.0, 157.0]),
         (
             "rate = \"200 packets/s\"\npromise = \"strict\"",
-            [20.0, 150.0],
+            [20.0, 157.0],
         ),
         ("rate = \"9k packets/s\"", [900.0, 900.0]),
-        ("rate = \"2 connections/s\"\nproto = \"tcp\"", [10.0, 150.0]),
-        ("rate = \"1 Mbit/s\"", [250_000.0, 150.0 * 1_518.0 * 8.0]),
+        ("rate = \"2 connections/s\"\nproto = \"tcp\"", [16.0, 157.0]),
+        ("rate = \"1 Mbit/s\"", [250_000.0, 157.0 * 1_518.0 * 8.0]),
         (
             "rate = \"200 packets/s\"\nburst = \"20 packets\"",
             [20.0, 20.0],

@@ -97,6 +97,8 @@ impl Limit {
     /// The largest packets that a host needs in its burst. With three, traffic that arrives at random at an eighth of
     /// the host's share loses one packet in 2,000.
     pub const PACKETS_OF_MEMBER: u64 = 3;
+    /// The largest packets of a default burst that stay free for a busy host, beside those of the other members.
+    const PACKETS_OF_BUSY_HOST: u64 = 10;
 
     /// Returns a strict limit on all packets, without a floor. Tests and simulations start from it;
     /// unlike the limits of a file, it is not validated.
@@ -165,7 +167,12 @@ impl Limit {
     /// Returns the budget of a fleet with this number of members, which a default burst depends on.
     #[must_use]
     pub fn budget_for(&self, members: u32) -> Amount {
-        let grown = |default: Units| default.max(self.sufficient_burst(members));
+        let of_others = self.sufficient_burst(members.saturating_sub(1)).0;
+        let of_busy_host = (self.smallest_burst.0).saturating_mul(Self::PACKETS_OF_BUSY_HOST);
+        let grown = |default: Units| {
+            let uneven = Units(default.0.min(of_busy_host).saturating_add(of_others));
+            (default.max(self.sufficient_burst(members))).max(uneven.min(Units::MAX))
+        };
         Amount {
             burst: self.default_burst.map_or(self.budget.burst, grown),
             ..self.budget

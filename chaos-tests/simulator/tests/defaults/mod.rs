@@ -63,14 +63,15 @@ fn assert_packets(found: &[u64], expected: &[u64]) {
     );
 }
 
-/// Sends an eighth of the budget to the first `busy` hosts, and returns the part that passes.
-fn passed_part(hosts: usize, busy: usize, rate: u64) -> f64 {
-    const PACKETS: u64 = 3_000;
+/// Sends `load` times the budget to the first `busy` hosts, and returns the part that passes.
+fn passed_part(hosts: usize, busy: usize, rate: u64, load: f64) -> f64 {
+    const PACKETS: f64 = 3_000.0;
     let limit = plain(rate);
     let mut fleet = fleet_with(hosts, &limit);
-    let rates = vec![rate as f64 / 8.0 / busy as f64; busy];
+    let rates = vec![rate as f64 * load / busy as f64; busy];
     fleet.send(limit.id, &rates, 5);
-    let counts = fleet.send(limit.id, &rates, (80 * PACKETS / rate).max(50));
+    let ticks = (10.0 * PACKETS / (rate as f64 * load)) as u64;
+    let counts = fleet.send(limit.id, &rates, ticks.max(50));
     passed(&counts) as f64 / counts.iter().map(|(sent, _)| sent).sum::<u64>() as f64
 }
 
@@ -79,10 +80,21 @@ fn an_eighth_of_the_budget_passes_at_one_host_or_at_all() {
     for hosts in [2, 3, 10, 50] {
         for rate in [10, 100, 500, 2_000, 10_000, 100_000] {
             for busy in [1, hosts] {
-                let part = passed_part(hosts, busy, rate);
+                let part = passed_part(hosts, busy, rate, 0.125);
                 println!("{rate}/s at {busy} of {hosts} hosts: {part:.4}");
                 assert!(part >= 0.99, "{rate}/s at {busy} of {hosts} hosts: {part}");
             }
+        }
+    }
+}
+
+#[test]
+fn half_of_the_budget_passes_at_one_host() {
+    for hosts in [2, 3, 10, 50] {
+        for rate in [100, 500, 2_000, 10_000] {
+            let part = passed_part(hosts, 1, rate, 0.5);
+            println!("half of {rate}/s at 1 of {hosts} hosts: {part:.4}");
+            assert!(part >= 0.99, "{rate}/s on {hosts} hosts: {part}");
         }
     }
 }
@@ -94,7 +106,7 @@ fn the_budget_holds_in_a_flood() {
         let mut fleet = fleet_with(hosts, &limit);
         let counts = fleet.send(limit.id, &vec![rate as f64; hosts], 600);
 
-        let burst = (rate / 10).max(10).max(3 * hosts as u64);
+        let burst = (rate / 10).max(7 + 3 * hosts as u64);
         let expected = 59 * rate..=60 * rate + burst;
         assert!(expected.contains(&passed(&counts)), "{rate}/s: {counts:?}");
     }
