@@ -26,6 +26,7 @@ use super::{
 };
 use crate::{
     experiments::Follower,
+    requests::OLDEST_LEVEL,
     rpc::{
         Reply, author,
         versions::{
@@ -95,6 +96,7 @@ impl Daemon {
             Ok(of_portion) => warnings.extend(of_portion),
             Err(status) => return drop(reply_to.send(Reply::Refused(status))),
         }
+        let need = need.filter(|need| need.level > OLDEST_LEVEL);
         warnings.extend(need.and_then(|need| self.absent_readers(&need)));
         let in_force = self.policy_in_force();
         let current = in_force.map_or(PolicyVersion(0), |active| active.version);

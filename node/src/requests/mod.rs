@@ -16,7 +16,7 @@ mod versions;
 
 pub use copy::{DocumentWatch, LocalCopy, RecordsWatch, RequestsDocument, services_of};
 pub use feed::FeedService;
-pub(crate) use old_gates::OldGates;
+pub(crate) use old_gates::{OLDEST_LEVEL, OldGates};
 pub(crate) use saved::FILE;
 pub use service::RequestsService;
 pub use strict_since::follow_strict_since;

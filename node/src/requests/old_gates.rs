@@ -10,7 +10,7 @@ use weir_coord::zookeeper::{OLDEST_RELEASE, RequestsStore};
 use weir_language::LANGUAGE_LEVEL;
 
 /// The language level of [`OLDEST_RELEASE`].
-const OLDEST_LEVEL: u32 = 17;
+pub(crate) const OLDEST_LEVEL: u32 = 17;
 /// Time after its last attempt for which a refused gate counts as running. It tries ten times a second.
 const REFUSAL_LASTS: Duration = Duration::from_secs(3);
 /// Time between two checks of the registration, which a new session replaces.
