@@ -285,18 +285,18 @@ fn zookeeper_restored_from_a_backup_breaks_no_promise() {
 #[test]
 fn a_grant_that_outwaits_its_lease_is_expired_on_installation() {
     let trap = |seed, broken| {
-        let mut world = world(1, 5, Pattern::Moving, broken);
+        // Only a host that still has the traffic for its former share shows the difference.
+        let mut world = world(seed, 5, Pattern::Skewed, broken);
         world.run_until_ms(9_000);
         let stopped = other(&world);
-        // Only a pause that begins between a proposal and its commit shows the difference.
-        world.run_until_ms(9_000 + seed);
+        world.run_until_ms(9_000 + 13 * seed);
         // Messages to the host arrive after the pause.
         let until = world.instant(13_000);
         world.network.hold(stopped, until);
         world.run_until_ms(16_000);
         world
     };
-    assert_rule_is_needed(rule(Mutation::AnchorAtReceipt), 100, trap);
+    assert_rule_is_needed(rule(Mutation::AnchorAtReceipt), 40, trap);
 }
 
 /// A host becomes unreachable right after a commit. Its lease must end before the leader counts it as ended.
