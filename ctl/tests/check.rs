@@ -34,7 +34,7 @@ const CONFLICTS: &str = "version = 1\nfleet = {}\n\
                          [[limit]]\nname = \"login\"\nproto = \"tcp\"\nports = [22]\n\
                          rate = \"1k connections/s\"\n";
 const DOUBTFUL: &str = "version = 1\nfleet = {}\n[[limit]]\nname = \"slow\"\nrate = \"1 Mbit/s\"\n\
-                        to = [\"203.0.113.53\"]\n";
+                        to = [\"203.0.113.53\"]\npromise = \"strict\"\n";
 
 fn weir() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_weir"));
@@ -175,10 +175,19 @@ fn every_problem_of_an_invalid_file_has_its_position() {
 }
 
 #[test]
-fn a_shared_limit_without_on_expiry_gets_a_note() {
-    let output = Files::new().check("elastic", &[]);
-    let note = ":4:8: note: a host without a grant, as while its daemon or the leader is down, admits 1.56 packets/s";
+fn only_a_written_strict_without_on_expiry_gets_a_note() {
+    let files = Files::new();
+    let strict = format!("{ELASTIC}promise = \"strict\"\n");
+    fs::write(files.path("strict"), strict).expect("a file");
+    let note = ":11:8: note: a host without a grant, as while its daemon or the leader is down, admits 1.56 packets/s";
+
+    let output = files.check("strict", &[]);
     assert!(text(&output.stdout).contains(note), "{output:?}");
+    let output = files.check("elastic", &[]);
+    assert!(
+        !text(&output.stdout).contains("without a grant"),
+        "{output:?}"
+    );
 }
 
 #[test]

@@ -284,7 +284,8 @@ fn apply_sends_the_document() {
 "
     );
     let request = daemon.applied().expect("a request");
-    assert_eq!(request.document, support::LIMITS);
+    let with_default = support::LIMITS.replace("rate =", "on_expiry = \"keep\"\nrate =");
+    assert_eq!(request.document, with_default);
     assert_eq!((request.dry_run, request.expected_version), (false, None));
 
     let dry = ["apply", &file, "--dry-run", "--expected-version", "4"];
@@ -331,7 +332,8 @@ fn refusals_have_advice() {
     for (status, expected) in [
         (
             Status::new(Code::InvalidArgument, "4:8: error: too fast\n7:1: error: too slow"),
-            format!("{file}:4:8: error: too fast\n{file}:7:1: error: too slow\n{file}: refused by the fleet; nothing was applied\n"),
+            // The document has one line more than the file: the default of `on_expiry`.
+            format!("{file}:4:8: error: too fast\n{file}:6:1: error: too slow\n{file}: refused by the fleet; nothing was applied\n"),
         ),
         (
             Status::new(Code::Aborted, "revision 5 is in force, expected 4"),
