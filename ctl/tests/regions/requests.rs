@@ -319,14 +319,22 @@ fn a_gate_whose_node_misses_the_joining_and_a_change_keeps_to_the_portion() {
     world.apply("us", &file, &[]).text();
     world.wait_until_settled();
     let mut customers = 0..;
-    let mut take = |cost| {
-        let body = json!({ "action": "rate", "customer": format!("{}", customers.next().unwrap()), "cost": cost });
+    let mut take = |action, cost| {
+        let body = json!({ "action": action, "customer": format!("{}", customers.next().unwrap()), "cost": cost });
         serde_json::from_str::<Value>(&post(&outdated, "take", &body).unwrap().body).unwrap()
     };
-    wait_until("the other gate serves it", || take(10)["allowed"] == true);
+    wait_until("it refuses strict limits for lack of a lease", || {
+        take("rate", 1)["reason"] == "limit_unavailable"
+    });
+    wait_until("the other gate counts all keys", || {
+        healthy.metric("weir_partitions_owned") == 256
+    });
+    wait_until("the other gate serves it", || {
+        take("elastic", 10)["allowed"] == true
+    });
     for _ in 0..40 {
         wait_until("an owner refuses more than the portion", || {
-            let reply = take(11);
+            let reply = take("elastic", 11);
             assert_ne!(reply["allowed"], true);
             reply["reason"] == "over_limit"
         });
