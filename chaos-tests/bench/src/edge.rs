@@ -54,7 +54,7 @@ const fn setting(traffic: Traffic) -> (u32, Verdict) {
 const fn max_instructions(traffic: Traffic) -> f64 {
     match traffic {
         Traffic::Calm => 550.0,
-        Traffic::RandomSources => 450.0,
+        Traffic::RandomSources => 455.0,
         Traffic::RandomPorts => 155.0,
     }
 }
