@@ -1,6 +1,6 @@
 //! Limits that name a port or a protocol of the default `management`.
 //!
-//! They apply to that traffic only if the stored document has the [`MARK`], which `weir apply` adds. Releases before 0.9
+//! They apply to that traffic only if the stored document has a marking comment, which `weir apply` adds. Releases before 0.9
 //! let the traffic pass, so the revisions that they stored keep their meaning. They read the mark as a comment.
 
 use weir_model::policy::{Limit, PortRange};
