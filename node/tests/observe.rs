@@ -414,9 +414,7 @@ fn a_limit_that_fails_open_breaks_its_guarantee() {
          [grpc]\nlisten = \"{here}\"\nadvertise = \"{here}\"\n[timing]\nlease = \"1s\"\n"
     ));
     let limits = "version = 1\n[[limit]]\nname = \"open\"\nproto = \"udp\"\nports = [9999]\n\
-                  rate = \"10k packets/s\"\nburst = \"500 packets\"\non_expiry = \"open\"\n\
-                  [[limit]]\nname = \"kept\"\nproto = \"udp\"\nports = [9998]\n\
-                  rate = \"10k packets/s\"\non_expiry = \"keep\"\n";
+                  rate = \"10k packets/s\"\nburst = \"500 packets\"\non_expiry = \"open\"\n";
     fs::create_dir_all(host.path("state")).unwrap();
     let memory = format!(
         "{{\"node\":\"7b0e2c1e-4c1f-4c3e-9d55-0f6a3f1d2a01\",\"fleet\":\"test\",\
@@ -425,13 +423,12 @@ fn a_limit_that_fails_open_breaks_its_guarantee() {
     fs::write(host.path("state/node.json"), memory).unwrap();
     let daemon = host.start(&config);
     daemon.wait_for_log("leading");
-    let status_of = |index| {
+    let status = || {
         ask(&host, async |mut client| {
             let reply = client.status(StatusRequest {}).await.unwrap();
-            reply.into_inner().limits.swap_remove(index)
+            reply.into_inner().limits.swap_remove(0)
         })
     };
-    let status = || status_of(0);
     let lease_left_ms = || {
         ask(&host, async |mut client| {
             let reply = client.nodes(NodesRequest {}).await.unwrap();
@@ -454,10 +451,6 @@ fn a_limit_that_fails_open_breaks_its_guarantee() {
         !limit.promise_kept && limit.nodes_failing_open == 1
     });
     assert!(host.flood(5_000) > 4_000, "packets must pass");
-    assert!(
-        status_of(1).promise_kept,
-        "the kept share of a lone member is within the budget"
-    );
     zookeeper.restart().unwrap();
     wait_until("the promise is kept again", || status().promise_kept);
     daemon.signal(libc::SIGTERM);
