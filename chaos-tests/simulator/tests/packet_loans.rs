@@ -6,8 +6,8 @@ use weir_sim::{
     mutations::find_defect,
     regions::packet_loans::{
         directed::{
-            beside_old_region, beside_one_way_link, kept_by_borrower, lender_loses_zookeeper,
-            scenario,
+            beside_dead_borrower, beside_old_region, beside_one_way_link, kept_by_borrower,
+            lender_loses_zookeeper, scenario,
         },
         figures::LoanFigures,
     },
@@ -64,6 +64,14 @@ fn a_kept_share_includes_no_loan() {
         (0.34..0.355).contains(&kept),
         "eu keeps {kept} with a portion of 35 %"
     );
+}
+
+#[test]
+fn the_death_of_a_borrowing_leader_costs_the_other_hosts_nothing() {
+    for seed in 1..=3 {
+        let admitted = beside_dead_borrower(seed);
+        assert!(admitted > 0.998, "seed {seed}: {admitted}");
+    }
 }
 
 #[test]

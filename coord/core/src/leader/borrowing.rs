@@ -96,13 +96,15 @@ impl Leader {
     }
 
     /// Keeps every share from growing while the ledger exceeds the budget, since a host that misses the proposal still
-    /// spends its share of an earlier one. A register has only upper bounds for those, so a new leader allows only floors.
+    /// spends its share of an earlier one. A register has only upper bounds for those, so a new leader allows only floors,
+    /// or with `keep` the `reported` shares.
     /// Targets are at least the policy's floor, even if that exceeds the budget, so such a target is cut to the reserved floor.
     /// Rate and burst count separately.
     pub(super) fn stop_growth(
         &self,
         limit: &Limit,
         inputs: &[AllocationInput<'_>],
+        reported: impl Iterator<Item = Amount>,
         targets: &mut [Amount],
     ) {
         let excess = self.excess(limit);
@@ -110,10 +112,11 @@ impl Leader {
             return;
         }
         let is_adopted = self.loans.adopted.contains(&limit.id);
-        for (input, target) in inputs.iter().zip(targets) {
+        for ((input, reported), target) in inputs.iter().zip(reported).zip(targets) {
             // A floor that the policy has raised is growth too, until it is reserved.
             let floor = input.floor(limit);
             let most = match is_adopted {
+                true if limit.is_kept() => floor.max(input.holding.latest.amount.min(reported)),
                 true => floor,
                 false => floor.max(input.holding.latest.amount),
             };

@@ -224,8 +224,18 @@ impl Leader {
         } else {
             (self.open_budget(limit)).saturating_sub(self.room_for_former_floors(limit, &inputs))
         };
+        if limit.is_kept() && totals.is_over_budget && !is_hot {
+            totals.total = self
+                .total_after_absent_leases(limit, &inputs)
+                .min(totals.total);
+        }
         let mut targets = targets(limit, budget, &inputs, totals);
-        self.stop_growth(limit, &inputs, &mut targets);
+        let reported = participants.iter().filter(shares).map(|participant| {
+            let member = self.roster.members.get(&participant.node);
+            let count = member.and_then(|member| member.count(leased.slot));
+            count.map_or(Amount::ZERO, |count| count.held.amount)
+        });
+        self.stop_growth(limit, &inputs, reported, &mut targets);
         let mut entries = inputs.iter().zip(step(limit, &inputs, &targets, totals));
         for (part, participant) in participants.iter().enumerate() {
             let (latest, entry) = if participant.role == Role::Shares {
@@ -252,6 +262,17 @@ impl Leader {
                 plan.changes.push(PlannedChange { part, change });
             }
         }
+    }
+
+    /// Returns the sum of the envelopes once the leases of absent hosts have ended.
+    ///
+    /// A limit with `keep` that is above a lowered budget, or has lost its loans, waits for those leases instead of
+    /// taking their amounts from the present hosts. No share grows meanwhile, and the absent hosts would keep theirs anyway.
+    fn total_after_absent_leases(&self, limit: &Limit, inputs: &[AllocationInput<'_>]) -> Amount {
+        let holdings = inputs.iter().map(|input| input.holding);
+        let above_floors = holdings.map(|holding| holding.envelope.saturating_sub(holding.floor));
+        let lasting = [self.book.total_floors(limit.id), self.lent(limit.id)];
+        above_floors.chain(lasting).sum()
     }
 
     /// Adds the withdrawal of all grants of a demoted key to the plan.

@@ -147,6 +147,27 @@ pub fn kept_by_borrower(seed: u64) -> f64 {
     regions.admitted_parts(AFTERMATH)[EU]
 }
 
+/// Returns the part of their traffic that the other hosts of `eu` admit after its leader has died with nearly all of a
+/// limit with `keep`.
+#[must_use]
+pub fn beside_dead_borrower(seed: u64) -> f64 {
+    const CALM: f64 = 0.15;
+    let mut regions = borrowed(Settings {
+        keeps: true,
+        ..calm(seed, None)
+    });
+    let leader = regions.leader(EU).expect("a host leads");
+    let flood = FLOOD * regions.whole_rate();
+    regions.set_traffic(EU, CALM);
+    regions.fleets[EU].loads[0].set_demand(leader, flood);
+    regions.run_for(Duration::from_secs(2));
+    regions.fleets[EU].loads[0].set_demand(leader, 0.0);
+    regions.fleets[EU].kill(leader, false, FOR_GOOD);
+    let admitted = regions.admitted_parts(AFTERMATH)[EU];
+    assert_eq!(regions.violation, None, "seed {seed}");
+    admitted / (CALM * 2.0 / 3.0)
+}
+
 /// Returns the parts that the regions admit while one is flooded, if `ap` has a release without loans.
 #[must_use]
 pub fn beside_old_region(seed: u64, flooded: usize) -> Vec<f64> {
