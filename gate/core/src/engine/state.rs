@@ -265,7 +265,7 @@ impl Engine {
         }
     }
 
-    /// Removes a broken link. The server's open requests go to the next owners.
+    /// Removes a broken link. This server's own open requests go to the next owners.
     pub fn unlink(&mut self, member: GateId, now: Time) {
         self.notice_pause(now);
         let Some(peer) = self.links.peers.remove(&member) else {
@@ -280,7 +280,9 @@ impl Engine {
         }
         self.settle_owners(now);
         for (id, pending) in peer.into_pending() {
-            if pending.ask.reads_copy || matches!(pending.origin, Origin::Overdue { .. }) {
+            // The owner may have counted the request, and a relayed one may have been decided long ago.
+            let is_given_up = matches!(pending.origin, Origin::Overdue { .. } | Origin::Relay(..));
+            if pending.ask.reads_copy || is_given_up {
                 self.complete(id, pending, None, now);
             } else {
                 self.statistics.failed += 1;

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use proptest::{collection::vec, prelude::*, test_runner::RngSeed};
 use weir_gate_core::{
-    Charge, Decision, Detached, Engine, GateId, Outcome, Output, Partition, Phase, Scope, Time,
+    Ask, Charge, Decision, Detached, Engine, Errand, GateId, Message, Outcome, Output, Partition,
+    Phase, Scope, Time,
 };
 
 use super::{at_ms, bucket, decide, hit, single, window};
@@ -183,4 +184,32 @@ fn a_detached_partition_decides_nothing_after_a_pause() {
     assert_eq!(detached.charge(charge, at_ms(1_001)), None);
     engine.attach(detached);
     assert_eq!(decide(&mut engine, charge, at_ms(1_001)).after, 2);
+}
+
+#[test]
+fn a_broken_link_repeats_no_relayed_request() {
+    const CALLER: GateId = GateId(7);
+    let Pair([Server { mut engine, .. }, _]) = Pair::new(false);
+    let mut charges = (0..).map(|number| hit(number, window(10, 60)));
+    let charge = charges
+        .find(|charge| !engine.owns(charge.key.partition(), at_ms(0)))
+        .unwrap();
+    let ask = Ask {
+        charge,
+        is_admitted: false,
+        reads_copy: false,
+        wanted: 0,
+        slot: 0,
+        errand: Errand::Local,
+        hops: 1,
+    };
+    engine.link(CALLER, at_ms(0));
+    engine.receive(CALLER, Message::Ask { id: 5, ask }, at_ms(0));
+    engine.unlink(GateId(1), at_ms(1));
+
+    let answers = engine.outputs().filter_map(|output| match output {
+        Output::Send(CALLER, Message::Answer { id, answer }) => Some((id, answer.is_some())),
+        _ => None,
+    });
+    assert_eq!(Vec::from_iter(answers), [(5, false)]);
 }
