@@ -204,6 +204,65 @@ fn status_names_the_hosts_on_kept_shares_and_their_excess() {
 }
 
 #[test]
+fn status_without_a_leader_claims_nothing_about_other_hosts() {
+    let daemon = Daemon::start();
+    daemon.reply(|replies| {
+        let status = &mut replies.status;
+        status.leader = None;
+        status.lacks_leader = true;
+        for (number, member) in status.members.iter_mut().enumerate() {
+            member.last_report_ms = None;
+            member.is_leader = false;
+            member.policy_version *= u64::from(number == 0);
+        }
+        let limit = &mut status.limits[0];
+        limit.promise_kept = false;
+        limit.nodes_on_kept_share = 1;
+        limit.largest_excess = 900.0;
+        limit.keepers = vec!["host1".to_owned()];
+    });
+
+    let page = table_of(&daemon, &["status"], 1);
+    for line in [
+        "this host keeps a share of 900 packets/s, and so does every other host without a leader",
+        "host1  198.18.1.1:7946  live         kept        3            -",
+        "host2  198.18.2.1:7946  live         -           -            -",
+    ] {
+        assert!(page.contains(line), "{page}");
+    }
+}
+
+#[test]
+fn status_does_not_ask_to_reconnect_a_host_that_lacks_the_revision() {
+    let daemon = Daemon::start();
+    daemon.reply(|replies| {
+        replies.status.members[0].policy_version = 2;
+        let limit = &mut replies.status.limits[0];
+        limit.promise_kept = false;
+        limit.nodes_on_kept_share = 1;
+        limit.keepers = vec!["host1".to_owned()];
+    });
+
+    let page = table_of(&daemon, &["status"], 1);
+    assert!(
+        page.contains("once they have the revision in force"),
+        "{page}"
+    );
+}
+
+#[test]
+fn status_warns_while_a_leader_works_without_zookeeper() {
+    let daemon = Daemon::start();
+    daemon.reply(|replies| replies.status.zookeeper.as_mut().unwrap().connected = false);
+
+    let page = table_of(&daemon, &["status"], 0);
+    assert!(
+        page.starts_with("WARNING      this host has no connection to ZooKeeper"),
+        "{page}"
+    );
+}
+
+#[test]
 fn gates_that_cannot_be_asked_are_unknown() {
     let daemon = Daemon::start();
     daemon.reply(|replies| {

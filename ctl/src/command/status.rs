@@ -355,6 +355,8 @@ fn members(status: &Status, has_colour: bool) -> Table {
             .limits
             .iter()
             .any(|limit| limit.keepers.contains(&member.node.name));
+        // Without a leader, a host knows only its own state.
+        let is_known = member.last_report_ms.is_some() || member.node.node == status.node.node;
         let cells = [
             member.node.name.clone().into(),
             member.node.address.clone().into(),
@@ -365,12 +367,17 @@ fn members(status: &Status, has_colour: bool) -> Table {
             if member.is_leader { "leader" } else { "" }.into(),
             match member.on_floor {
                 true => Cell::new("floor", Tone::Bad),
+                // An earlier revision may have another `on_expiry`.
+                false if keeps && member.policy_version != status.policy_version => Cell::missing(),
                 false if keeps => Cell::new("kept", Tone::Bad),
                 false if member.has_no_interfaces => "none".into(),
-                false if !member.live => Cell::missing(),
+                false if !member.live || !is_known => Cell::missing(),
                 false => "granted".into(),
             },
-            member.policy_version.to_string().into(),
+            match member.policy_version {
+                0 if !is_known => Cell::missing(),
+                version => version.to_string().into(),
+            },
             match member.last_report_ms {
                 Some(ago) => format!("{} ago", span(ago)).into(),
                 None => Cell::missing(),

@@ -124,7 +124,12 @@ pub(super) fn warnings(status: &v1::StatusReply, now_s: u64) -> Vec<String> {
     let spared = join_names(&status.limits_sparing_management).map(|names| {
         format!("the ports and protocols of the default `management` pass {names}, as under the release that stored the file; run `weir apply FILE` again to limit them")
     });
-    [ending, fatal_zone(status), no_gates, spared]
+    // Without a leader, this is part of a problem.
+    let is_unconnected = status.zookeeper.as_ref().is_some_and(|one| !one.connected);
+    let no_zookeeper = (is_unconnected && !status.lacks_leader).then(|| {
+        "this host has no connection to ZooKeeper; limits hold, but changes and elections need it".to_owned()
+    });
+    [no_zookeeper, ending, fatal_zone(status), no_gates, spared]
         .into_iter()
         .flatten()
         .collect()

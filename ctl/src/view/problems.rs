@@ -22,7 +22,7 @@ pub(super) fn of_fleet(
         status
             .has_unreadable_requests
             .then(|| unreadable_requests(status)),
-        broken.map(broken_promise).next(),
+        broken.map(|limit| broken_promise(limit, status)).next(),
         (status.limits.iter().filter(|limit| limit.takes_turns)).find_map(short_burst),
         is_outside(status).then(|| "this host is no member of the fleet: it is still joining, or was removed and joins again when weir-node restarts".to_owned()),
         (!status.waiting.is_empty()).then(|| full_roster(status)),
@@ -211,27 +211,43 @@ fn missing_leader(status: &v1::StatusReply) -> String {
     format!("no leader: {cause}{failure}")
 }
 
-fn broken_promise(limit: &v1::LimitStatus) -> String {
+fn broken_promise(limit: &v1::LimitStatus, status: &v1::StatusReply) -> String {
     let pending = join_names(limit.pending.iter().map(|node| node.name.as_str()));
     let cause = match (limit.nodes_failing_open, pending) {
         (1.., _) => "hosts without a grant admit everything, as `on_expiry` says; reconnect them to a leader".to_owned(),
-        (0, _) if limit.nodes_on_kept_share > 0 => kept_shares(limit),
+        (0, _) if limit.nodes_on_kept_share > 0 => kept_shares(limit, status),
         (0, Some(pending)) => format!("{pending} may still spend more; start them, or remove them"),
         (0, None) => "members may still spend a larger budget; if this lasts, remove those that are gone".to_owned(),
     };
     format!("the promise of {} is broken: {cause}", limit.name)
 }
 
-fn kept_shares(limit: &v1::LimitStatus) -> String {
+fn kept_shares(limit: &v1::LimitStatus, status: &v1::StatusReply) -> String {
+    let unit = limit.unit().name().unwrap_or("tokens");
+    let rate = format!("{} {unit}/s", short(limit.largest_excess));
+    if !is_from_leader(&status.members) {
+        return format!(
+            "this host keeps a share of {rate}, and so does every other host without a leader; together they can exceed the budget"
+        );
+    }
     let others = match (limit.nodes_on_kept_share as usize).saturating_sub(limit.keepers.len()) {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
+    let is_behind = |name: &String| {
+        status.members.iter().any(|member| {
+            member.node.as_ref().is_some_and(|node| node.name == *name)
+                && member.live
+                && member.policy_version != status.policy_version
+        })
+    };
+    let remedy = match limit.keepers.iter().all(is_behind) {
+        true => "these hosts get a grant once they have the revision in force",
+        false => "reconnect these hosts to a leader, or remove them",
+    };
     format!(
-        "kept shares on {}{others} can exceed the budget by up to {} {}/s; reconnect these hosts to a leader, or remove them",
-        limit.keepers.join(", "),
-        short(limit.largest_excess),
-        limit.unit().name().unwrap_or("tokens")
+        "kept shares on {}{others} can exceed the budget by up to {rate}; {remedy}",
+        limit.keepers.join(", ")
     )
 }
 
