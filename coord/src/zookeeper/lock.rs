@@ -51,6 +51,11 @@ pub enum LockError {
         /// The time limit.
         patience: Duration,
     },
+    /// This host had no connection to ZooKeeper in time.
+    #[error(
+        "no server of ZooKeeper answered in time, so nothing was changed; `weir status` names the servers"
+    )]
+    Unreachable,
     /// ZooKeeper refused, or the session ended.
     #[error("the lock could not be taken: {}", explain(.0))]
     Failed(Error),
@@ -94,7 +99,7 @@ pub(super) async fn acquire(
 ) -> Result<Guard, LockError> {
     let by = Instant::now() + patience;
     let Some(client) = Access::new(link, patience).client().await else {
-        return Err(LockError::Timeout { patience });
+        return Err(LockError::Unreachable);
     };
     let contender = Contender::new(client, name.directory(), Recipe::Internal);
     let data = holder.to_string();
@@ -105,6 +110,7 @@ pub(super) async fn acquire(
             fencing,
         }),
         Ok(Err(error)) => Err(LockError::Failed(error)),
+        Err(_) if !link.borrow().is_up => Err(LockError::Unreachable),
         Err(_) => Err(LockError::Timeout { patience }),
     }
 }

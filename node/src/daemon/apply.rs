@@ -76,7 +76,7 @@ impl Daemon {
             .unwrap_or_default();
         let stored = with_running_arms(&document, &records);
         // An older leader does not check this.
-        if let Err(status) = check_slots(&self.host_slots(), &policy, &stored) {
+        if let Err(status) = check_slots(&self.host_slots(), "the file", &policy, &stored) {
             return drop(reply_to.send(Reply::Refused(status)));
         }
         if let Some(leader) = self.remote_leader() {

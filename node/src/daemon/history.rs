@@ -222,7 +222,7 @@ async fn roll_back(
     let stored = with_running_arms(&document, &records);
     // A host with too few slots must not keep a pending revision or a trial from ending.
     if target != last || !(is_coming || is_on_trial) {
-        check_slots(&slots, &policy, &stored)?;
+        check_slots(&slots, &format!("revision {target}"), &policy, &stored)?;
         lists.check_room(policy.clone()).await?;
     }
     let publication = Publication {

@@ -36,12 +36,18 @@ impl Daemon {
 }
 
 /// Refuses the text to store for `policy` unless all hosts have room for it. The text may have arms beside those limits.
-pub(super) fn check_slots(slots: &HostSlots, policy: &Policy, stored: &str) -> Result<(), Status> {
-    let mut checked = slots.check("the file", policy.limits.len());
+/// `subject` names the policy in the error.
+pub(super) fn check_slots(
+    slots: &HostSlots,
+    subject: &str,
+    policy: &Policy,
+    stored: &str,
+) -> Result<(), Status> {
+    let mut checked = slots.check(subject, policy.limits.len());
     if checked.is_ok() && splits::base(stored).len() < stored.len() {
         let with_arms = weir_language::parse(stored).unwrap_or_default();
-        let subject = "the file and the arms of running experiments";
-        checked = slots.check(subject, with_arms.limits.len());
+        let subject = format!("{subject} and the arms of running experiments");
+        checked = slots.check(&subject, with_arms.limits.len());
     }
     checked.map_err(Status::failed_precondition)
 }

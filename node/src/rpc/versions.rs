@@ -85,8 +85,7 @@ pub(crate) fn lost_state(before: &Policy, after: &Policy, name: &str) -> Option<
     })
 }
 
-/// Describes the loss if the sources of a keyed limit get new buckets. The bucket of an aggregate limit starts
-/// empty, so nothing is admitted twice there.
+/// Describes the loss if the sources of a keyed limit get new buckets.
 fn lost_buckets(old: &Limit, new: Option<&Limit>) -> Option<String> {
     let (name, key) = (&old.name, old.per?.address.name());
     let Some(new) = new else {
