@@ -37,6 +37,7 @@ pub mod receiver;
 pub mod resources;
 mod scenario;
 mod series;
+mod shared;
 mod soak;
 mod stage;
 mod text;

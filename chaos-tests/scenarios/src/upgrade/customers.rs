@@ -1,11 +1,6 @@
 //! Requests whose responses depend on stored data: API keys, overrides, a ban, an experiment and counters.
 
-use std::{
-    collections::BTreeMap,
-    io,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, io, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 
@@ -14,6 +9,7 @@ use crate::{
     finding::{Finding, MORE},
     fleet::plan::{GATE_PORT, Site},
     progress,
+    shared::Shared,
     traffic::requests::{self, Worker},
     world::{Region, World, poll},
 };
@@ -165,19 +161,10 @@ impl Tally {
     }
 }
 
-#[derive(Clone, Default)]
-struct SharedTally(Arc<Mutex<Tally>>);
-
-impl SharedTally {
-    fn lock(&self) -> MutexGuard<'_, Tally> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 /// Steady requests of all customers to every gate.
 pub(super) struct Customers {
     senders: Vec<Worker>,
-    tally: SharedTally,
+    tally: Shared<Tally>,
 }
 
 impl Customers {
@@ -185,7 +172,7 @@ impl Customers {
     pub(super) fn start(world: &World) -> Result<Self> {
         let mut customers = Self {
             senders: Vec::new(),
-            tally: SharedTally::default(),
+            tally: Shared::default(),
         };
         customers.store_quotas(world)?;
         // Gates receive changes in order, so they have the quotas once they have these.

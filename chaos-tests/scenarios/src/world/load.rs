@@ -4,7 +4,6 @@
 
 use std::{
     ops::Range,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant, UNIX_EPOCH},
 };
 
@@ -22,6 +21,7 @@ use crate::{
     fleet::plan::{GATE_PORT, LIMITED_PORT},
     oracle,
     series::{BINS_PER_SECOND, Bin, Series},
+    shared::Shared,
     stage::{Packets, Stage},
     traffic::requests::{self, Worker},
 };
@@ -81,21 +81,12 @@ struct Counts {
     failed: Vec<(Region, Bin)>,
 }
 
-#[derive(Clone)]
-struct SharedCounts(Arc<Mutex<Counts>>);
-
-impl SharedCounts {
-    fn lock(&self) -> MutexGuard<'_, Counts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 /// The senders, the receivers and the service. Dropping it ends them.
 pub(crate) struct Load {
     // The senders end before the service.
     senders: Vec<Worker>,
     _receivers: [Worker; 2],
-    counts: SharedCounts,
+    counts: Shared<Counts>,
     hosts: [Range<usize>; 3],
     /// The packets per second for each host.
     rates: Vec<f64>,
@@ -111,11 +102,11 @@ impl Load {
             sources: SOURCES.parse()?,
             size: FRAME_BYTES,
         };
-        let counts = SharedCounts(Arc::new(Mutex::new(Counts {
+        let counts = Shared::new(Counts {
             stage: Stage::set(plan, &packets)?,
             served: Vec::new(),
             failed: Vec::new(),
-        })));
+        });
         let reader = Worker::start(client.namespace.clone(), READ_PAUSE, {
             let counts = counts.clone();
             // A failed reading loses nothing, or else the one in `judge` fails too.
