@@ -80,11 +80,13 @@ fn judge<E: Environment>(environment: &E, state: &mut PacketState) -> Reason {
     }
     let generation = environment.generation();
     state.side = side(generation);
-    state.is_management = match management(environment, &state.packet, state.side) {
-        Management::No => 0,
-        Management::Yields => 1,
-        Management::Exempt => return Reason::Management,
-    };
+    let management = management(environment, &state.packet);
+    state.is_management = u32::from(management != Management::No);
+    match management {
+        Management::No => {}
+        Management::Request(entries) if are_limited(environment, entries, state) => {}
+        Management::Request(_) | Management::Reply => return Reason::Management,
+    }
     let Some(switches) = environment.index().map(|index| index.switches) else {
         return Reason::Internal;
     };
@@ -218,6 +220,14 @@ impl<E: Environment> Services for ServicesOf<'_, E> {
     fn service(&self, number: u32) -> Option<&Service> {
         self.0.service(self.1, number)
     }
+}
+
+/// Returns true if limits apply to the traffic of all these entries of the allow-list, as far as they name its
+/// destination port or protocol.
+#[inline(always)]
+fn are_limited<E: Environment>(environment: &E, entries: u32, state: &PacketState) -> bool {
+    let policy = environment.policy(state.side);
+    policy.is_some_and(|policy| entries & !policy.limits_management == 0)
 }
 
 /// Returns the reason why a packet passes to which no limit applies.

@@ -20,19 +20,15 @@ use crate::{
 pub(crate) enum Management {
     /// No entry contains it.
     No,
-    /// Only limits that name its destination port or its protocol apply.
-    Yields,
-    /// No limit applies.
-    Exempt,
+    /// These entries, one bit each, contain its source, and its destination port or its protocol.
+    Request(u32),
+    /// It passes by its source port.
+    Reply,
 }
 
-/// Looks a packet up in the allow-list, under the policy on this side.
+/// Looks a packet up in the allow-list.
 #[inline(always)]
-pub(crate) fn management<E: Environment>(
-    environment: &E,
-    packet: &Packet,
-    side: u32,
-) -> Management {
+pub(crate) fn management<E: Environment>(environment: &E, packet: &Packet) -> Management {
     let (requested, replying) = if packet.transport == Transport::Ports {
         (
             entries_with_port(environment, packet, packet.destination_port),
@@ -46,7 +42,7 @@ pub(crate) fn management<E: Environment>(
         return Management::No;
     }
     cold_path();
-    by_source(environment, packet, requested, replying, side)
+    by_source(environment, packet, requested, replying)
 }
 
 /// Compares the source with the entries that contain the packet's destination port or protocol, and with those
@@ -57,20 +53,15 @@ fn by_source<E: Environment>(
     packet: &Packet,
     requested: u32,
     replying: u32,
-    side: u32,
 ) -> Management {
     let source = environment.management_source(&packet.source);
     let entries = requested & source.entries;
     if entries != 0 {
-        let policy = environment.policy(side);
-        match entries & !policy.map_or(0, |policy| policy.limits_management) {
-            0 => Management::Yields,
-            _ => Management::Exempt,
-        }
+        Management::Request(entries)
     } else if replying & source.named != 0
         || (replying & source.entries != 0 && reply_to(environment, packet) == Some(Origin::Host))
     {
-        Management::Exempt
+        Management::Reply
     } else {
         Management::No
     }
