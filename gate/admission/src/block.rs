@@ -1,12 +1,13 @@
 //! `block_for`: the refusal of a key for a time.
 //!
 //! A block is a bucket with one token, which returns after that time. A refusal takes the token, and the key is blocked
-//! while it is missing. The bucket has the owner of the limit's counter, and is copied and stored like any other. It is
-//! elastic also under a strict limit: a lost strict bucket counts as empty, which would block every key.
+//! while it is missing. The bucket has the owner and the guarantees of the limit's counter, and is copied and stored like
+//! any other. But a lost one counts as full also under a strict limit, or every key would be blocked.
 
 use std::{num::NonZeroU64, time::Duration};
 
 use weir_counting::{Charge, Counting, Limit, Outcome, Remote, Verdict};
+use weir_gate_core::Sharing;
 use weir_model::requests::RequestLimit;
 
 const BUCKET_KEY: u8 = 1;
@@ -37,13 +38,20 @@ impl Block {
         let is_provisional =
             !limit.counted_statuses.is_empty() || limit.cost.is_some() && limit.has_routes;
         Some(Self {
-            bucket: read(BUCKET_KEY, numbers),
+            bucket: Charge {
+                is_strict: own.is_strict,
+                sharing: Sharing::Block,
+                ..read(BUCKET_KEY, numbers)
+            },
             final_hits: is_provisional.then(|| read(FINAL_HITS_KEY, own.limit)),
         })
     }
 
     /// Returns the outcome that replaces `own`, if the bucket with the outcome `read` refuses the charge.
     pub(crate) fn refusal(charge: Charge, own: Outcome, read: Outcome) -> Option<Outcome> {
+        if read.verdict == Verdict::Unavailable {
+            return (own.verdict == Verdict::Within).then(|| Outcome::unavailable(charge));
+        }
         let own_wait = if own.verdict.is_over() {
             own.reset
         } else {

@@ -209,6 +209,8 @@ pub enum Sharing {
         /// A hash of the world's seed, with which the key was made; 0 outside a world.
         seed_check: u16,
     },
+    /// Nobody can spend the token, which stands for the block of a key. So a strict bucket that was lost is full.
+    Block,
 }
 
 impl Sharing {

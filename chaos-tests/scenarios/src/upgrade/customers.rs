@@ -38,6 +38,20 @@ path = "/beta"
 auth = []
 respond.status = 200
 
+[[route]]
+name = "login"
+path = "/login"
+auth = []
+respond.status = 200
+
+[[limit]]
+name = "login"
+routes = ["login"]
+rate = "6 requests/min"
+burst = "1 request"
+block_for = "1h"
+promise = "strict"
+
 [[limit]]
 name = "api"
 routes = ["api"]
@@ -218,6 +232,14 @@ impl Customers {
             source,
             &format!("key revoke {}", id.context("no key is listed")?),
         )?;
+        // The bucket refills long before the end, so only the block refuses these requests.
+        let blocked = Case {
+            name: "a blocked client".to_owned(),
+            path: "/login",
+            header: String::new(),
+            expected: Expected::Status(429),
+        };
+        self.expect(world, blocked)?;
         self.expect(world, banned)?;
         self.expect(world, revoked)
     }

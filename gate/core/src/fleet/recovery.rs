@@ -14,7 +14,7 @@ use crate::{
     bucket::Bucket,
     counter::{Counter, Excess},
     key::Key,
-    limit::{Charge, Limit},
+    limit::{Charge, Limit, Sharing},
     message::{Message, RecordKind, Recovered},
     rules::Mutation,
     time::{MAX_CLOCK_SKEW, nanos},
@@ -27,7 +27,9 @@ const RESEND_PERIOD: Duration = Duration::from_secs(1);
 /// empty and fully overdrawn at the end of the gap, which this gate's boot clock puts no later than `ended_by`.
 pub(super) fn bridge(row: &Row, ended_by: Duration, charge: Charge, cx: &mut Context<'_>) -> bool {
     let until_s = row.gaps.iter().map(|gap| gap.until_s).max();
-    let Some(until_s) = until_s.filter(|_| !cx.common.rules.breaks(Mutation::GapIgnored)) else {
+    let is_spared =
+        charge.sharing == Sharing::Block || cx.common.rules.breaks(Mutation::GapIgnored);
+    let Some(until_s) = until_s.filter(|_| !is_spared) else {
         return true;
     };
     let until = Duration::from_secs(until_s).saturating_add(MAX_CLOCK_SKEW);

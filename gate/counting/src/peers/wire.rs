@@ -309,6 +309,7 @@ pub(crate) fn encode_charge(charge: Charge) -> v1::Charge {
         headroom: charge.headroom(),
         whole,
         seed_check,
+        is_block: charge.sharing == Sharing::Block,
         is_within_minimum: charge.is_within_minimum,
         boundaries_s: match charge.limit {
             Limit::Quota {
@@ -363,6 +364,7 @@ pub(crate) fn decode_charge(charge: Option<v1::Charge>) -> Result<Charge, WireEr
         is_shadow: charge.is_shadow,
         overdraft: charge.overdraft,
         sharing: match charge.whole {
+            None if charge.is_block => Sharing::Block,
             None => Sharing::in_fleet(charge.max_overdraft, charge.headroom),
             Some(whole) => Sharing::World {
                 whole,

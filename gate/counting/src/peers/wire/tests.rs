@@ -61,7 +61,7 @@ fn messages_survive_the_wire() {
                 whole: 20,
                 seed_check: 9,
             },
-            Limit::Slots { .. } => Sharing::None,
+            Limit::Slots { .. } => Sharing::Block,
         },
         is_within_minimum: true,
         clearing: Some(Clearing::Reset),
