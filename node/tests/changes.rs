@@ -127,9 +127,10 @@ fn a_trial_that_cuts_zookeeper_off_ends() {
 
     let closed = format!("{KEPT}[[limit]]\nname = 'all'\nblock = true\n");
     fs::write(host.path("limits.toml"), closed).unwrap();
-    let mut apply = command(&host, "edge", "apply limits.toml --confirm-within 4s");
+    let mut apply = command(&host, "edge", "apply limits.toml --confirm-within 6s");
     let _apply = Process::spawn(&mut apply, &host.path("apply.log"));
     edge.wait_for_log("policy in force version=2");
+    wait_for_status(&host, "edge", 1, "revision 2 will be rolled back in");
 
     // The pause keeps the result away until the test has seen the state without one. A restart does not lose the trial.
     zookeeper.pause().unwrap();

@@ -37,6 +37,9 @@ use crate::{
     view::{Applied, Change, Entry},
 };
 
+/// The warning about a trial whose start has no reply.
+const MAY_BE_CUT_OFF: &str = "the file may be on trial and drop the fleet's own traffic; `weir status` then shows when it is rolled back";
+
 /// Applies a file.
 pub(super) fn run(cli: &Cli, arguments: &Apply) -> anyhow::Result<ExitCode> {
     let request = v1::ApplyRequest {
@@ -143,7 +146,14 @@ fn hand_over_packets(
         Err(status) if status.code() == Code::InvalidArgument => {
             return Ok(refused(file, &draft, status.message()));
         }
-        Err(status) => return Err(ClientError::from(status).into()),
+        Err(status) => {
+            let error = ClientError::from(status);
+            let is_open = matches!(error, ClientError::TimedOut | ClientError::Unavailable(_));
+            if is_open && within.is_some() && !dry_run {
+                warn(cli, MAY_BE_CUT_OFF);
+            }
+            return Err(error.into());
+        }
     };
     print_warnings(cli, &reply.warnings);
     let applied = Applied {

@@ -105,6 +105,8 @@ impl Deadline {
 pub(super) struct TrialWatch {
     deadline: Deadline,
     asked_at: Option<Nanos>,
+    /// The time since which the question has lacked a response.
+    unanswered_since: Option<Nanos>,
     answer: Option<oneshot::Receiver<DocumentState>>,
 }
 
@@ -126,14 +128,25 @@ impl TrialWatch {
         self.deadline.shorten(stored, now)
     }
 
-    /// Returns the problem of a host that lets the fleet's own traffic pass.
-    pub(super) fn problem(&self, host: &str) -> Option<String> {
-        self.deadline.opened_for.map(|version| {
-            format!(
+    /// Returns this host's own countdown, if ZooKeeper has neither shown the trial nor responded since.
+    pub(super) fn unrecorded(&self, now: Nanos) -> Option<&Countdown> {
+        let is_silent = (self.unanswered_since).is_some_and(|since| now - since >= QUESTION_PAUSE);
+        self.deadline.countdown.as_ref().filter(|_| is_silent)
+    }
+
+    /// Returns the problem of a host that a trial may have cut off.
+    pub(super) fn problem(&self, host: &str, now: Nanos) -> Option<String> {
+        if let Some(version) = self.deadline.opened_for {
+            return Some(format!(
                 "the trial of revision {version} has ended, but {host} does not have its result, and lets the fleet's \
                  own traffic pass; the fleet rolls back once it has ZooKeeper and a leader, unless the revision was confirmed"
-            )
-        })
+            ));
+        }
+        let version = self.unrecorded(now)?.version();
+        Some(format!(
+            "ZooKeeper has not responded to {host} since revision {version} went on trial; if that revision drops the \
+             fleet's own traffic, wait for the end of the trial, which rolls it back"
+        ))
     }
 
     /// Asks ZooKeeper for the result while its mirror shows no such trial. The mirror cannot tell: a host that is cut off
@@ -141,7 +154,10 @@ impl TrialWatch {
     fn ask(&mut self, fleet: &Fleet, enforced: PolicyVersion, now: Nanos) {
         match self.answer.as_mut().map(oneshot::Receiver::try_recv) {
             Some(Err(TryRecvError::Empty)) => return,
-            Some(Ok(state)) => self.deadline.settle(state, enforced),
+            Some(Ok(state)) => {
+                self.unanswered_since = None;
+                self.deadline.settle(state, enforced);
+            }
             Some(Err(TryRecvError::Closed)) | None => {}
         }
         self.answer = None;
@@ -152,6 +168,11 @@ impl TrialWatch {
                     .is_none_or(|known| known.version() != trial.version)
         });
         let is_due = self.asked_at.is_none_or(|at| now - at >= QUESTION_PAUSE);
+        if !may_have_ended {
+            self.unanswered_since = None;
+        } else if is_due {
+            self.unanswered_since.get_or_insert(now);
+        }
         if may_have_ended && is_due && fleet.connection().is_up {
             let store = fleet.zookeeper().requests();
             let (sender, answer) = oneshot::channel();
@@ -207,7 +228,7 @@ impl Daemon {
         match self.coordination.fleet().and_then(Fleet::trial).or(own) {
             Some(trial) if trial.left(self.clock.steady()).is_zero() => {
                 Err(Status::failed_precondition(format!(
-                    "the time to confirm revision {} has run out, so it is rolled back; apply its file again",
+                    "the time to confirm revision {} has run out, so it is rolled back; if its file is right, apply that again",
                     trial.version()
                 )))
             }

@@ -141,7 +141,9 @@ impl Daemon {
     /// Returns the version that is on trial, as far as this node knows.
     pub(super) fn trial(&self) -> Option<v1::Version> {
         let trial = match self.coordination.fleet() {
-            Some(fleet) => fleet.trial()?,
+            Some(fleet) => {
+                (fleet.trial()).or_else(|| self.trial_watch.unrecorded(self.clock.steady()))?
+            }
             None => self.local_trial.as_ref()?,
         };
         Some(v1::Version {

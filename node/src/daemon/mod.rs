@@ -633,7 +633,9 @@ impl Daemon {
             DaemonRequest::Status(reply_to) => {
                 let belonging = self.belonging.as_ref();
                 let requests = belonging.map(|belonging| belonging.requests.latest_version());
-                let overdue = self.trial_watch.problem(&self.node_info.name);
+                let of_trial = self
+                    .trial_watch
+                    .problem(&self.node_info.name, self.clock.steady());
                 let status = v1::StatusReply {
                     requests_version: requests.map(|(version, _)| version),
                     has_unreadable_requests: requests
@@ -648,7 +650,7 @@ impl Daemon {
                     rejected_files: health::rejected_files(),
                     old_programs: self.old_programs().unwrap_or_default(),
                     revision_problems: Vec::from_iter(
-                        overdue.into_iter().chain(self.slot_problems()),
+                        of_trial.into_iter().chain(self.slot_problems()),
                     ),
                     ..self.view().status()
                 };
