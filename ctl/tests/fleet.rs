@@ -135,6 +135,9 @@ fn status_shows_missing_parts() {
         "{page}"
     );
     assert!(page.contains("NOT CONNECTED for 2 min"), "{page}");
+    assert!(page.contains("none on this host, which lacks"), "{page}");
+    daemon.reply(|replies| replies.status.limits.clear());
+    let page = table_of(&daemon, &["status"], 0);
     assert!(
         page.contains("none; apply one with `weir apply FILE`"),
         "{page}"
@@ -210,6 +213,7 @@ fn status_without_a_leader_claims_nothing_about_other_hosts() {
         let status = &mut replies.status;
         status.leader = None;
         status.lacks_leader = true;
+        status.zookeeper.as_mut().unwrap().connected = false;
         for (number, member) in status.members.iter_mut().enumerate() {
             member.last_report_ms = None;
             member.is_leader = false;
@@ -224,20 +228,25 @@ fn status_without_a_leader_claims_nothing_about_other_hosts() {
 
     let page = table_of(&daemon, &["status"], 1);
     for line in [
-        "this host keeps a share of 900 packets/s, and so does every other host without a leader",
+        "this host keeps a share of 900 packets/s, and each other host without a leader keeps its own",
         "host1  198.18.1.1:7946  live         kept        3            -",
-        "host2  198.18.2.1:7946  live         -           -            -",
+        "host2  198.18.2.1:7946  -            -           -            -",
     ] {
         assert!(page.contains(line), "{page}");
     }
+    let voters = table_of(&daemon, &["voters"], 1);
+    assert!(
+        voters.contains("NO COMMITS") && !voters.contains("live"),
+        "{voters}"
+    );
 }
 
 #[test]
 fn status_does_not_ask_to_reconnect_a_host_that_lacks_the_revision() {
     let daemon = Daemon::start();
     daemon.reply(|replies| {
-        replies.status.members[0].policy_version = 2;
         let limit = &mut replies.status.limits[0];
+        limit.pending.extend(replies.status.members[0].node.clone());
         limit.promise_kept = false;
         limit.nodes_on_kept_share = 1;
         limit.keepers = vec!["host1".to_owned()];
@@ -245,7 +254,7 @@ fn status_does_not_ask_to_reconnect_a_host_that_lacks_the_revision() {
 
     let page = table_of(&daemon, &["status"], 1);
     assert!(
-        page.contains("once they have the revision in force"),
+        page.contains("missing on host1, where any amount may pass"),
         "{page}"
     );
 }

@@ -307,7 +307,9 @@ async fn open(
     let attached = client.attach(encoded).await;
     Ok(OpenStream {
         outbox,
-        stream: attached.map_err(|status| status.to_string())?.into_inner(),
+        stream: attached
+            .map_err(|status| status.message().to_owned())?
+            .into_inner(),
     })
 }
 

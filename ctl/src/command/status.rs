@@ -281,6 +281,9 @@ fn zookeeper(status: &Status) -> String {
 fn policy(status: &Status, requests_version: Option<u64>) -> String {
     let requests =
         requests_version.map(|version| format!("revision {version} of the requests file"));
+    if status.policy_version == 0 && !status.limits.is_empty() {
+        return String::from("none on this host, which lacks the fleet's packet limits");
+    }
     if status.policy_version == 0 {
         return requests.map_or(
             "none; apply one with `weir apply FILE`".to_owned(),
@@ -350,6 +353,7 @@ fn members(status: &Status, has_colour: bool) -> Table {
         &Vec::from_iter(columns.into_iter().chain(zone_column)),
         has_colour,
     );
+    let lacks_zookeeper = status.zookeeper.as_ref().is_some_and(|one| !one.connected);
     for member in &status.members {
         let keeps = status
             .limits
@@ -361,6 +365,7 @@ fn members(status: &Status, has_colour: bool) -> Table {
             member.node.name.clone().into(),
             member.node.address.clone().into(),
             match member.live {
+                true if !is_known && lacks_zookeeper => Cell::missing(),
                 true => Cell::new("live", Tone::Good),
                 false => Cell::new("gone", Tone::Bad),
             },

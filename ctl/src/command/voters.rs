@@ -12,18 +12,25 @@ use crate::{
     view::Voters,
 };
 
-/// Lists the voters. Fails if less than a majority is live.
+/// Lists the voters. Fails if less than a majority is live, or if nothing shows which are.
 pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
     let reply = ask(cli, async |mut client| {
         client.status(v1::StatusRequest {}).await
     })?;
+    // The latest registrations that this host has read may be outdated.
+    let is_unknown =
+        reply.lacks_leader && reply.zookeeper.as_ref().is_some_and(|one| !one.connected);
     let voters = Voters::from(reply);
     if cli.json {
         print_json(&voters)?;
+    } else if is_unknown {
+        println!(
+            "NO COMMITS here: this host has neither a leader nor ZooKeeper, so it cannot tell which voters run"
+        );
     } else {
         print!("{}", summary(&voters, output_has_colour()));
     }
-    Ok(if voters.live >= voters.majority {
+    Ok(if voters.live >= voters.majority && !is_unknown {
         ExitCode::SUCCESS
     } else {
         ExitCode::from(FAILED)

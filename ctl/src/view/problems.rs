@@ -227,26 +227,24 @@ fn kept_shares(limit: &v1::LimitStatus, status: &v1::StatusReply) -> String {
     let rate = format!("{} {unit}/s", short(limit.largest_excess));
     if !is_from_leader(&status.members) {
         return format!(
-            "this host keeps a share of {rate}, and so does every other host without a leader; together they can exceed the budget"
+            "this host keeps a share of {rate}, and each other host without a leader keeps its own; together they can exceed the budget"
         );
     }
     let others = match (limit.nodes_on_kept_share as usize).saturating_sub(limit.keepers.len()) {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
-    let is_behind = |name: &String| {
-        status.members.iter().any(|member| {
-            member.node.as_ref().is_some_and(|node| node.name == *name)
-                && member.live
-                && member.policy_version != status.policy_version
-        })
+    let is_live = |node: &&v1::Node| {
+        let mut live = status.members.iter().filter(|member| member.live);
+        live.any(|member| member.node.as_ref().is_some_and(|one| one.id == node.id))
     };
-    let remedy = match limit.keepers.iter().all(is_behind) {
-        true => "these hosts get a grant once they have the revision in force",
-        false => "reconnect these hosts to a leader, or remove them",
-    };
+    // Such a host has other limits, or none.
+    let behind = limit.pending.iter().filter(is_live).map(|node| &node.name);
+    if let Some(hosts) = join_names(behind.filter(|name| limit.keepers.contains(name))) {
+        return format!("the revision in force is missing on {hosts}, where any amount may pass");
+    }
     format!(
-        "kept shares on {}{others} can exceed the budget by up to {rate}; {remedy}",
+        "kept shares on {}{others} can exceed the budget by up to {rate}; reconnect these hosts to a leader, or remove them",
         limit.keepers.join(", ")
     )
 }
