@@ -1,6 +1,6 @@
 //! `management`: traffic that passes before any limit is checked, so that no limit can lock operators out.
 
-use std::{fmt, net::IpAddr};
+use std::{collections::BTreeSet, fmt, net::IpAddr};
 
 use weir_language::{
     Diagnostic, Table, Value,
@@ -14,6 +14,7 @@ use super::protocols::{self, TCP, UDP};
 const MAX_ENTRIES: usize = 32;
 /// Maximum number of ports, and of prefixes, in one entry.
 const MAX_PARTS: usize = 128;
+const SSH_PORT: u16 = 22;
 
 /// Packets pass if their protocol is in `protocols`, their destination port in `ports`, and their source in
 /// `from`. [`weir_loader::ManagementEntry`] says when the source port counts too.
@@ -79,12 +80,18 @@ pub(super) fn read(
     coordination: &[(u16, &'static str)],
 ) -> Option<(Vec<ManagementEntry>, bool)> {
     let Some(value) = root.optional("management") else {
+        // A list replaces the default, so one without the fleet's ports would let a limit cut the host off.
+        let mut ports = BTreeSet::from([SSH_PORT]);
+        if !coordination.is_empty() {
+            ports.extend(fleet_ports(coordination));
+        }
+        let ports = Vec::from_iter(ports);
         root.warning(
             Diagnostic::new(
                 "no `management`: SSH, BGP, BFD, the fleet's own ports, and protocols of routing and \
                  VPNs pass from any source, even a banned one, unless a limit names their port or protocol",
             )
-            .suggest("add `management = [{ ports = [22], from = [\"…\"] }]`"),
+            .suggest(format!("add `management = [{{ ports = {ports:?}, from = [\"…\"] }}]`")),
         );
         return Some((default_management(coordination), true));
     };

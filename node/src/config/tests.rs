@@ -372,7 +372,7 @@ fn bypasses_and_lock_outs_cause_warnings() {
     assert_eq!(
         warnings(&with("")),
         [
-            "1:1: warning: no `management`: SSH, BGP, BFD, the fleet's own ports, and protocols of routing and VPNs pass from any source, even a banned one, unless a limit names their port or protocol; add `management = [{ ports = [22], from = [\"…\"] }]`"
+            "1:1: warning: no `management`: SSH, BGP, BFD, the fleet's own ports, and protocols of routing and VPNs pass from any source, even a banned one, unless a limit names their port or protocol; add `management = [{ ports = [22, 2181, 7946, 7947], from = [\"…\"] }]`"
         ]
     );
     let config = parse(&with(""), &host(), &Overrides::default()).unwrap();

@@ -318,11 +318,11 @@ fn check_management(limit: &Limit, position: &LimitPositions<'_>, scope: Scope) 
     ports.remark(
         Severity::Warning,
         Diagnostic::new(format!(
-            "the fleet is managed over {hit}: this limit drops that traffic unless its source is in \
-             `management` of the node file"
+            "the fleet is managed over {hit}: this limit applies to that traffic unless its source is in \
+             `management` of the node file; the default list exempts only the fleet's own hosts on its own ports"
         ))
         .suggest(
-            "remove the port; or add the managers' prefixes to `management`, and apply with \
+            "remove the port; or put the managers' prefixes into `except`, and apply with \
              --confirm-within",
         ),
     );
