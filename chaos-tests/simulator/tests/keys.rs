@@ -92,6 +92,20 @@ fn no_key_is_above_its_limit_while_hosts_take_places_of_others() {
     }
 }
 
+/// In these runs the first member is declared powered off before the fleet has recorded its capacity.
+/// Guarantee 8.
+#[test]
+fn a_last_member_without_power_keeps_no_host_out() {
+    for seed in [138, 284] {
+        let settings = Settings {
+            gates: 5,
+            ..with_keys(Settings::rough(seed, 5, 600))
+        };
+        let outcomes = play_all(&settings, 1, THREADS, |_| {});
+        assert_eq!(outcomes[0].violation, None, "seed {seed}");
+    }
+}
+
 /// Measures debt and repayment after demand has grown tenfold.
 /// Guarantee 1.
 #[test]

@@ -169,7 +169,9 @@ impl Leader {
     pub(super) fn max_members(&self) -> usize {
         let now = max_members_of(&self.policies.active);
         let is_forgetful = self.rules.breaks(Mutation::PlacesForgotten);
-        let is_pending = self.pending().next().is_some() && !is_forgetful;
+        // The last member stays although it is powered off, and must not keep its successors out.
+        let has_power = |node| !self.roster.members[&node].record.is_powered_off;
+        let is_pending = self.pending().any(has_power) && !is_forgetful;
         let keyed =
             usize::try_from(self.policies.capacity.max_members(is_pending)).unwrap_or(usize::MAX);
         now.min(keyed)
