@@ -47,6 +47,7 @@ respond.status = 200
 [[limit]]
 name = "login"
 routes = ["login"]
+per = ["address"]
 rate = "6 requests/min"
 burst = "1 request"
 block_for = "1h"
