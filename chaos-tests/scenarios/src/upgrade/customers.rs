@@ -1,6 +1,10 @@
 //! Requests whose responses depend on stored data: API keys, overrides, a ban, an experiment and counters.
 
-use std::{collections::BTreeMap, io, time::Duration};
+use std::{
+    collections::BTreeMap,
+    io,
+    time::{Duration, Instant},
+};
 
 use anyhow::{Context as _, Result, ensure};
 
@@ -155,7 +159,14 @@ struct Tally {
 }
 
 impl Tally {
-    fn record(&mut self, case: &Case, region: Region, host: &Site, response: &io::Result<u16>) {
+    fn record(
+        &mut self,
+        case: &Case,
+        region: Region,
+        host: &Site,
+        response: &io::Result<u16>,
+        took: Duration,
+    ) {
         self.sent += 1;
         match (case.expected, response) {
             (Expected::Status(expected), Ok(status)) if *status == expected => {}
@@ -169,7 +180,10 @@ impl Tally {
             _ => {
                 self.wrong += 1;
                 if self.wrong <= MAX_SHOWN {
-                    progress::note(&format!("{} at {}: {response:?}", case.name, host.name));
+                    progress::note(&format!(
+                        "{} at {}: {response:?} after {took:.0?}",
+                        case.name, host.name
+                    ));
                 }
             }
         }
@@ -285,8 +299,11 @@ impl Customers {
                 turn = (turn + 1) % cases.len();
                 cases[turn].clone()
             };
+            let begun = Instant::now();
             let response = case.send(&site);
-            tally.lock().record(&case, region, &site, &response);
+            tally
+                .lock()
+                .record(&case, region, &site, &response, begun.elapsed());
         })
     }
 
