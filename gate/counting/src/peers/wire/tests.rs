@@ -61,7 +61,7 @@ fn messages_survive_the_wire() {
                 whole: 20,
                 seed_check: 9,
             },
-            Limit::Slots { .. } => Sharing::Block,
+            Limit::Slots { .. } => Sharing::None,
         },
         is_within_minimum: true,
         clearing: Some(Clearing::Reset),
@@ -125,6 +125,16 @@ fn messages_survive_the_wire() {
             boundaries: Boundaries::new([60, 180, 360]),
         }),
         ask_for(Limit::Slots { slots: 8 }),
+        Message::Ask {
+            id: 1,
+            ask: Ask {
+                charge: Charge {
+                    sharing: Sharing::Block,
+                    ..ask.charge
+                },
+                ..ask
+            },
+        },
         Message::Slots {
             slots: vec![Slot {
                 key: KEY,
