@@ -25,6 +25,22 @@ pub fn is_from_leader(members: &[v1::Member]) -> bool {
     members.iter().any(|member| member.last_report_ms.is_some())
 }
 
+impl v1::StatusReply {
+    /// Returns true if a node is a member whose daemon runs.
+    #[must_use]
+    pub fn is_live(&self, node: &v1::Node) -> bool {
+        let live = self.members.iter().filter(|member| member.live);
+        live.filter_map(|member| member.node.as_ref())
+            .any(|one| one.id == node.id)
+    }
+
+    /// Returns true if this host belongs to a fleet, and has no connection to its ZooKeeper.
+    #[must_use]
+    pub fn lacks_zookeeper(&self) -> bool {
+        self.zookeeper.as_ref().is_some_and(|one| !one.connected)
+    }
+}
+
 /// Adds `is_block` to messages about a limit, each with the field of its budget.
 macro_rules! is_block {
     ($($message:ty => $budget:ident),*) => {

@@ -281,16 +281,16 @@ fn zookeeper(status: &Status) -> String {
 fn policy(status: &Status, requests_version: Option<u64>) -> String {
     let requests =
         requests_version.map(|version| format!("revision {version} of the requests file"));
-    if status.policy_version == 0 && !status.limits.is_empty() {
-        return String::from("none on this host, which lacks the fleet's packet limits");
-    }
-    if status.policy_version == 0 {
+    if status.policy_version == 0 && status.limits.is_empty() {
         return requests.map_or(
             "none; apply one with `weir apply FILE`".to_owned(),
             |requests| format!("{requests}; no limits on packets"),
         );
     }
-    let packets = format!("revision {} of the packet limits", status.policy_version);
+    let packets = match status.policy_version {
+        0 => String::from("this host lacks the fleet's packet limits"),
+        version => format!("revision {version} of the packet limits"),
+    };
     let trial = status.trial.map(|trial| {
         format!(
             "revision {} will be rolled back in {} unless `weir confirm` keeps it",

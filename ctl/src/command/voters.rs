@@ -18,8 +18,7 @@ pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
         client.status(v1::StatusRequest {}).await
     })?;
     // The latest registrations that this host has read may be outdated.
-    let is_unknown =
-        reply.lacks_leader && reply.zookeeper.as_ref().is_some_and(|one| !one.connected);
+    let is_unknown = reply.lacks_leader && reply.lacks_zookeeper();
     let voters = Voters::from(reply);
     if cli.json {
         print_json(&voters)?;

@@ -117,16 +117,11 @@ pub(crate) struct Voter {
 
 impl From<v1::StatusReply> for Voters {
     fn from(reply: v1::StatusReply) -> Self {
-        let is_live = |voter: &v1::Node| {
-            let of_voter = |node: &v1::Node| node.id == voter.id;
-            let mut members = reply.members.iter();
-            members.any(|member| member.live && member.node.as_ref().is_some_and(of_voter))
-        };
         let voters: Vec<Voter> = reply
             .voters
             .iter()
             .map(|voter| Voter {
-                live: is_live(voter),
+                live: reply.is_live(voter),
                 node: Node::of(Some(voter.clone())),
             })
             .collect();

@@ -125,8 +125,7 @@ pub(super) fn warnings(status: &v1::StatusReply, now_s: u64) -> Vec<String> {
         format!("the ports and protocols of the default `management` pass {names}, as under the release that stored the file; run `weir apply FILE` again to limit them")
     });
     // Without a leader, this is part of a problem.
-    let is_unconnected = status.zookeeper.as_ref().is_some_and(|one| !one.connected);
-    let no_zookeeper = (is_unconnected && !status.lacks_leader).then(|| {
+    let no_zookeeper = (status.lacks_zookeeper() && !status.lacks_leader).then(|| {
         "this host has no connection to ZooKeeper; limits hold, but changes and elections need it".to_owned()
     });
     [no_zookeeper, ending, fatal_zone(status), no_gates, spared]

@@ -183,16 +183,7 @@ fn missing_leader(status: &v1::StatusReply) -> String {
             leader.name, leader.address
         );
     }
-    let runs = |voter: &&v1::Node| {
-        let is_voter =
-            |member: &&v1::Member| member.node.as_ref().is_some_and(|one| one.id == voter.id);
-        status
-            .members
-            .iter()
-            .find(is_voter)
-            .is_some_and(|one| one.live)
-    };
-    let gone: Vec<_> = status.voters.iter().filter(|one| !runs(one)).collect();
+    let gone = Vec::from_iter(status.voters.iter().filter(|one| !status.is_live(one)));
     let cause = match (&status.zookeeper, join_names(gone.iter().map(|one| one.name.as_str()))) {
         (Some(zookeeper), _) if !zookeeper.obstacle.is_empty() => zookeeper.obstacle.clone(),
         (Some(zookeeper), _) if !zookeeper.connected => format!(
@@ -234,12 +225,9 @@ fn kept_shares(limit: &v1::LimitStatus, status: &v1::StatusReply) -> String {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
-    let is_live = |node: &&v1::Node| {
-        let mut live = status.members.iter().filter(|member| member.live);
-        live.any(|member| member.node.as_ref().is_some_and(|one| one.id == node.id))
-    };
     // Such a host has other limits, or none.
-    let behind = limit.pending.iter().filter(is_live).map(|node| &node.name);
+    let behind = limit.pending.iter().filter(|node| status.is_live(node));
+    let behind = behind.map(|node| &node.name);
     if let Some(hosts) = join_names(behind.filter(|name| limit.keepers.contains(name))) {
         return format!("the revision in force is missing on {hosts}, where any amount may pass");
     }
