@@ -231,8 +231,7 @@ impl Leader {
         }
         let mut targets = targets(limit, budget, &inputs, totals);
         let reported = participants.iter().filter(shares).map(|participant| {
-            let member = self.roster.members.get(&participant.node);
-            let count = member.and_then(|member| member.count(leased.slot));
+            let count = self.roster.count(participant.node, leased.slot);
             count.map_or(Amount::ZERO, |count| count.held.amount)
         });
         self.stop_growth(limit, &inputs, reported, &mut targets);

@@ -106,8 +106,7 @@ impl Leader {
                 continue;
             };
             let rates = |participant: &Participant| {
-                let member = self.roster.members.get(&participant.node);
-                let count = member.and_then(|member| member.count(leased.slot));
+                let count = self.roster.count(participant.node, leased.slot);
                 let rates = count.map(|count| count.meter.rates());
                 (participant.node, rates.unwrap_or_default())
             };

@@ -5,8 +5,9 @@ use core::time::Duration;
 
 use weir_model::{Amount, Generation, Incarnation, Limit, Nanos, NodeId, policy::FORGETTING_LEVEL};
 
-use super::member::Member;
+use super::member::{Count, Member};
 use crate::{
+    book::LimitSlot,
     partitions::StrictSince,
     record::{LiveNode, MemberRecord},
     voters::Zone,
@@ -115,6 +116,11 @@ impl Roster {
             true => Amount::ZERO,
             false => limit.floor,
         }
+    }
+
+    /// Returns the counters that a member has reported for a limit.
+    pub(crate) fn count(&self, node: NodeId, limit: LimitSlot) -> Option<&Count> {
+        self.members.get(&node)?.count(limit)
     }
 
     /// Returns true if a member gets neither a share nor floors: it is being removed, or has no interfaces.
