@@ -31,7 +31,11 @@ pub(crate) fn commit(arguments: &[OsString]) -> Option<OsString> {
 }
 
 /// Returns the daemon of a commit. Those of the `others` that the commit has lie beside it.
-pub(crate) fn daemon(commit: impl AsRef<OsStr>, others: &[&str]) -> Result<PathBuf> {
+pub(crate) fn daemon(
+    commit: impl AsRef<OsStr>,
+    others: &[&str],
+    is_optimised: bool,
+) -> Result<PathBuf> {
     let id = full_id(commit)?;
     let mut git = shell::command("git");
     let gate = shell::output(git.args(["ls-tree", "--name-only", &id, "gate"]))?;
@@ -40,26 +44,27 @@ pub(crate) fn daemon(commit: impl AsRef<OsStr>, others: &[&str]) -> Result<PathB
     programs.retain(|program| *program != "weir-gate" || !gate.is_empty());
     let packages: Vec<_> = programs
         .iter()
-        .flat_map(|program| ["--package", program])
+        .flat_map(|program| ["--package", program, "--bin", program])
         .collect();
-    build(&id, &packages, "debug", &programs)
+    build(&id, &packages, is_optimised, &programs)
 }
 
 /// Returns the optimised rate limit service of a commit.
 pub(crate) fn ratelimit(commit: impl AsRef<OsStr>) -> Result<PathBuf> {
-    let arguments = ["--release", "--package", "weir-gate", "--bin", "ratelimit"];
-    build(&full_id(commit)?, &arguments, "release", &["ratelimit"])
+    let arguments = ["--package", "weir-gate", "--bin", "ratelimit"];
+    build(&full_id(commit)?, &arguments, true, &["ratelimit"])
 }
 
 /// Builds programs of a commit once, and returns the first. They have their own target directory, because cargo
 /// would confuse their sources with those of the workspace.
-fn build(id: &str, arguments: &[&str], profile: &str, programs: &[&str]) -> Result<PathBuf> {
+fn build(id: &str, arguments: &[&str], is_optimised: bool, programs: &[&str]) -> Result<PathBuf> {
+    let profile = if is_optimised { "release" } else { "debug" };
     let directory = shell::beside("against")?;
     fs::create_dir_all(&directory).with_context(|| directory.display().to_string())?;
     // Another run may build another commit at the same time. The lock is released when its process exits.
     let lock = File::create(directory.join("lock"))?;
     lock.lock()?;
-    let path_of = |program: &str| directory.join(format!("{program}-{id}"));
+    let path_of = |program: &str| directory.join(format!("{program}-{profile}-{id}"));
     if programs.iter().all(|program| path_of(program).is_file()) {
         return Ok(path_of(programs[0]));
     }
@@ -75,6 +80,7 @@ fn build(id: &str, arguments: &[&str], profile: &str, programs: &[&str]) -> Resu
     let build = directory.join("build");
     let mut cargo = shell::cargo("build --target-dir");
     cargo.arg(&build).current_dir(&sources);
+    cargo.args(is_optimised.then_some("--release"));
     shell::run(cargo.args(arguments))?;
     for program in programs {
         let partial = directory.join("program.partial");

@@ -55,8 +55,11 @@ pub(crate) fn become_lab(program: &str, mut arguments: Vec<OsString>) -> Result<
         ["chaos", ..] => &["weir-gate"],
         _ => &[],
     };
+    // On two CPUs, six unoptimised hosts may respond so late that their leader takes one for lossy.
+    let is_optimised =
+        matches!(words[..], ["regions" | "upgrade", ..]) && !words.contains(&"--development");
     let former_daemon = former_commit
-        .map(|commit| against::daemon(commit, former_programs))
+        .map(|commit| against::daemon(commit, former_programs, is_optimised))
         .transpose()?;
     match words[..] {
         ["documents", ..] => {
@@ -69,16 +72,12 @@ pub(crate) fn become_lab(program: &str, mut arguments: Vec<OsString>) -> Result<
         ["idle" | "lists", ..] | ["chaos", "--scenario", "ban-figures", "--events", ..] => {
             build(&[program])?;
             // Daemons are optimised, as in a release.
-            shell::run(&mut shell::cargo(
-                "build --release --package weir-node --package weir",
-            ))?;
+            build_release(&["weir-node", "weir"])?;
             command.env("WEIR_PROGRAMS", shell::beside("release")?);
         }
-        ["regions", ..] if !words.contains(&"--development") => {
+        _ if is_optimised => {
             build(&[program])?;
-            shell::run(&mut shell::cargo(
-                "build --release --package weir-node --package weir-gate --package weir",
-            ))?;
+            build_release(&["weir-node", "weir-gate", "weir"])?;
             command.env("WEIR_PROGRAMS", shell::beside("release")?);
         }
         ["fleet", "status" | "down", ..] => build(&[program])?,
@@ -323,8 +322,7 @@ pub(crate) fn become_loopback_bench(bench: &LoopbackBench, arguments: &[OsString
         build(&LoopbackBench::PROGRAMS)?;
         "debug"
     } else {
-        let targets = LoopbackBench::PROGRAMS.map(|name| ["--package", name, "--bin", name]);
-        shell::run(shell::cargo("build --release").args(targets.as_flattened()))?;
+        build_release(&LoopbackBench::PROGRAMS)?;
         "release"
     };
     replace(loopback_bench(bench, profile)?.args(arguments))
@@ -354,6 +352,12 @@ fn exit_on_wrong_usage(bench: &str, arguments: &[OsString]) -> Result<()> {
         process::exit(status.code().unwrap_or(1));
     }
     Ok(())
+}
+
+/// Builds the release of these programs, each of which has the name of its package.
+fn build_release(programs: &[&str]) -> Result<()> {
+    let targets = (programs.iter()).flat_map(|name| ["--package", name, "--bin", name]);
+    shell::run(shell::cargo("build --release").args(targets))
 }
 
 /// Builds the release of one program of the gate, and a benchmark.

@@ -25,6 +25,9 @@ pub struct UpgradeTest {
     /// Daemon of that commit, with its other programs beside it, which `cargo xtask` builds
     #[arg(long, value_name = "FILE", hide = true)]
     pub against_node: Option<PathBuf>,
+    /// Upgrade development builds, which are built sooner. On two slow CPUs, strict limits may then refuse requests
+    #[arg(long)]
+    pub development: bool,
     /// Print one JSON object on standard output
     #[arg(long)]
     pub json: bool,

@@ -30,7 +30,7 @@ const LAYOUT: Layout = Layout {
     protects_links: true,
 };
 /// Strict limits refuse if a restart outlasts the lease, and an unoptimised daemon needs more than the default 2 s for it.
-const TIMING: Timing = Timing {
+const DEVELOPMENT_TIMING: Timing = Timing {
     tick: Duration::from_millis(250),
     lease: Duration::from_secs(6),
     session: Duration::from_secs(8),
@@ -47,8 +47,16 @@ const MARGIN: Duration = Duration::from_secs(1);
 const LOGS: &str = "target/upgrade";
 
 /// Upgrades from the programs beside `former_daemon` to those of this build.
-pub(crate) fn test(former_daemon: &Path, findings: &mut Vec<Finding>) -> Result<()> {
-    let mut world = World::start_from(LAYOUT, TIMING, Some(former_daemon))?;
+pub(crate) fn test(
+    former_daemon: &Path,
+    is_development: bool,
+    findings: &mut Vec<Finding>,
+) -> Result<()> {
+    let timing = match is_development {
+        true => DEVELOPMENT_TIMING,
+        false => Timing::default(),
+    };
+    let mut world = World::start_from(LAYOUT, timing, Some(former_daemon))?;
     let ended = run(&mut world, findings);
     world.fleet.keep_logs(Path::new(LOGS))?;
     progress::note(&format!("the logs are in {LOGS}"));
