@@ -13,7 +13,7 @@ jobs:
   files:
     runs-on: ubuntu-24.04
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       # The tutorial runs in namespaces of its own.
       options: --privileged
     steps:

@@ -135,7 +135,10 @@ fn status_shows_missing_parts() {
         "{page}"
     );
     assert!(page.contains("NOT CONNECTED for 2 min"), "{page}");
-    assert!(page.contains("none on this host, which lacks"), "{page}");
+    assert!(
+        page.contains("this host lacks the fleet's packet limits"),
+        "{page}"
+    );
     daemon.reply(|replies| replies.status.limits.clear());
     let page = table_of(&daemon, &["status"], 0);
     assert!(

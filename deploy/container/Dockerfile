@@ -7,7 +7,7 @@
 
 # Stand-ins may be named where a registry has these under another name.
 ARG DEBIAN=debian:bookworm-slim
-ARG RUST=rust:1.95.0-bookworm
+ARG RUST=rust:1.100.1-bookworm
 
 FROM ${DEBIAN} AS zookeeper
 # Java and the libraries of the server. ZooKeeper itself comes from a later Debian; the script says why.

@@ -1,6 +1,8 @@
 //! Reader for the receiver's kernel program, which counts packets before and behind the limiter in bins of
 //! one millisecond.
 
+use std::ffi::CString;
+
 use anyhow::{Context as _, Result, bail};
 use aya::{
     Ebpf, EbpfLoader, include_bytes_aligned,
@@ -88,8 +90,9 @@ impl Receiver {
             .context("the object lacks this program")?
             .try_into()?;
         classifier.load()?;
+        let link = CString::new(interface)?;
         namespace
-            .inside(|| classifier.attach(interface, direction))?
+            .inside(|| classifier.attach(&link, direction))?
             .with_context(|| format!("cannot count at {interface} of {}", namespace.name()))?;
         let bins = program
             .take_map("BINS")

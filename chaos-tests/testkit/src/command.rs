@@ -13,11 +13,10 @@ use serde_json::Value;
 #[must_use]
 pub fn program(name: &str) -> PathBuf {
     let test = env::current_exe().expect("the path of this test");
-    let built = test
-        .ancestors()
-        .skip(1)
-        .find(|folder| !folder.ends_with("deps"))
-        .expect("a test lies in a folder");
+    let folder = test.parent().expect("a test lies in a folder");
+    // A test lies in PROFILE/build/PACKAGE/HASH/out, and a chore in PROFILE.
+    let levels = if folder.ends_with("out") { 4 } else { 0 };
+    let built = folder.ancestors().nth(levels).expect("a target directory");
     let path = built.join(name);
     assert!(path.exists(), "run `cargo build --bin {name}` first");
     path

@@ -106,9 +106,9 @@ impl Tally {
         let PackedTally { rates, latency } =
             PackedTally::decode(bytes).expect("`pack` has written it");
         let mut bucket = 0;
-        let latency = latency.chunks_exact(2).map(|pair| {
-            bucket += pair[0] as u16;
-            (bucket, pair[1])
+        let latency = latency.as_chunks().0.iter().map(|&[step, count]| {
+            bucket += step as u16;
+            (bucket, count)
         });
         Self {
             rates,

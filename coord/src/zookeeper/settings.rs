@@ -1,6 +1,6 @@
 //! Address, session timeout and credentials of the fleet's ZooKeeper.
 
-use std::{convert::Infallible, fmt, sync::Arc, time::Duration};
+use std::{fmt, sync::Arc, time::Duration};
 
 use thiserror::Error;
 use tokio::time::sleep;
@@ -171,10 +171,10 @@ impl Settings {
 
     /// Adds a changed password to the connection beside the old one, so that the session survives a
     /// change of the ACLs. SASL authenticates only when a connection begins.
-    pub(super) async fn follow_password(&self, client: &Client) -> Infallible {
+    pub(super) async fn follow_password(&self, client: &Client) -> ! {
         let credentials = self.credentials();
         let Some(credentials) = credentials.filter(|found| found.scheme() == Scheme::Digest) else {
-            return std::future::pending().await;
+            std::future::pending::<!>().await
         };
         let mut shown = credentials.password();
         loop {

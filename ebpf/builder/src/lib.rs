@@ -127,11 +127,9 @@ pub fn build(crate_dir: &Path, out_dir: &Path, features: &[&str]) -> Result<Path
 /// Returns the directory in which the builds of all kernel crates share compiled dependencies. Cargo
 /// gives a build script another `OUT_DIR` for each package, profile and set of features, so each
 /// would compile them again.
-///
-/// Cargo before 1.91 ignores the setting, and compiles them again.
 fn shared_build_dir(out_dir: &Path) -> Option<PathBuf> {
-    // TARGET/PROFILE/build/PACKAGE-HASH/out
-    let build = out_dir.ancestors().nth(2)?;
+    // TARGET/PROFILE/build/PACKAGE/HASH/out
+    let build = out_dir.ancestors().nth(3)?;
     let target = build.ancestors().nth(2)?;
     build.ends_with("build").then(|| target.join("bpf"))
 }
@@ -198,8 +196,8 @@ mod tests {
     fn builds_of_all_profiles_share_a_directory() {
         let shared = |out_dir| shared_build_dir(Path::new(out_dir));
         let expected = Some(PathBuf::from("/target/bpf"));
-        assert_eq!(shared("/target/debug/build/object-1/out"), expected);
-        assert_eq!(shared("/target/release/build/object-2/out"), expected);
+        assert_eq!(shared("/target/debug/build/object/1/out"), expected);
+        assert_eq!(shared("/target/release/build/object/2/out"), expected);
         assert_eq!(shared("/elsewhere/a/b/c/d"), None);
     }
 }

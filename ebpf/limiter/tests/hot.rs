@@ -120,8 +120,8 @@ fn keys_are_networks_and_each_family_has_its_own() {
     let other = host.hot.pop_last().unwrap();
     host.hot.insert(twin, other.1);
     let mut address = [0; 16];
-    for (bytes, word) in address.chunks_exact_mut(4).zip(network) {
-        bytes.copy_from_slice(&word.to_ne_bytes());
+    for (bytes, word) in address.as_chunks_mut().0.iter_mut().zip(network) {
+        *bytes = word.to_ne_bytes();
     }
     address[15] = 9;
     let frame = from6(ipv6(17, &udp(53)[34..]), address);

@@ -22,8 +22,8 @@ fn by(source: [u8; 4]) -> Vec<u8> {
 /// Returns a frame from 2001:db8:a:b:c:d:e:f with these words.
 fn by6(words: [u16; 6]) -> Vec<u8> {
     let mut source = [0x20, 1, 0xd, 0xb8, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
-    for (place, word) in source[4..].chunks_exact_mut(2).zip(words) {
-        place.copy_from_slice(&word.to_be_bytes());
+    for (place, word) in source[4..].as_chunks_mut().0.iter_mut().zip(words) {
+        *place = word.to_be_bytes();
     }
     from6(ipv6(17, &ports(53)), source)
 }

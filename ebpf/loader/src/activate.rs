@@ -174,7 +174,7 @@ impl Dataplane {
             };
             self.maps
                 .rules
-                .set(maps::sided(bucket.slot, side), Raw(rule), 0)
+                .set(maps::sided(bucket.slot, side), &Raw(rule), 0)
                 .map_err(map_error(maps::RULES))?;
         }
         // A new generation on the same side ends the plans that CPUs have made with the former shares.
@@ -277,7 +277,7 @@ impl Dataplane {
         fence(Ordering::SeqCst);
         self.maps
             .side
-            .set(0, generation, 0)
+            .set(0, &generation, 0)
             .map_err(map_error(maps::SIDE))?;
         self.generation = generation;
         Ok(())
@@ -401,14 +401,14 @@ impl Dataplane {
             };
             self.maps
                 .rules
-                .set(index, Raw(rule), 0)
+                .set(index, &Raw(rule), 0)
                 .map_err(map_error(maps::RULES))?;
         }
         for (number, limits) in (0_u32..).zip(&destinations.services) {
             let index = maps::sided(number, side);
             self.maps
                 .services
-                .set(index, Raw(service(limits, tables, buckets)), 0)
+                .set(index, &Raw(service(limits, tables, buckets)), 0)
                 .map_err(map_error(maps::SERVICES))?;
         }
         let rules = tables.rules.iter().map(|(.., rule)| *rule);
@@ -435,7 +435,7 @@ impl Dataplane {
         };
         self.maps
             .policies
-            .set(side, Raw(record), 0)
+            .set(side, &Raw(record), 0)
             .map_err(map_error(maps::POLICIES))
     }
 
@@ -451,7 +451,7 @@ impl Dataplane {
             if self.maps.rules.get(&index, 0).map_err(&error)?.0.limit != 0 {
                 self.maps
                     .rules
-                    .set(index, Raw(Rule::default()), 0)
+                    .set(index, &Raw(Rule::default()), 0)
                     .map_err(&error)?;
             }
         }

@@ -99,7 +99,7 @@ impl BanMaps {
         };
         let key = Key::new(prefix.length().into(), Raw(bits_of(prefix.address())));
         let written = match ban {
-            Some(ban) => trie.insert(&key, Raw(ban), 0),
+            Some(ban) => trie.insert(&key, &Raw(ban), 0),
             None => trie.remove(&key).or_else(ignore_absence),
         };
         written.map_err(map_error(name))?;
@@ -118,7 +118,7 @@ impl BanMaps {
             family: if address.is_ipv4() { 4 } else { 6 },
         });
         let written = match ban {
-            Some(ban) => self.clients.insert(key, Raw(ban), 0),
+            Some(ban) => self.clients.insert(&key, &Raw(ban), 0),
             None => self.clients.remove(&key).or_else(ignore_absence),
         };
         written.map_err(map_error(maps::BANNED_CLIENTS))?;

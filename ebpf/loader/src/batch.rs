@@ -55,7 +55,7 @@ impl<T: Plain + Default> Batch<T> {
             map,
             entries: info.max_entries,
             more: sys::open_pinned(more).map_err(|source| file_error(more, source))?,
-            cpus,
+            cpus: cpus.get() as usize,
             value: PhantomData,
         })
     }

@@ -145,7 +145,7 @@ impl Inherited {
         slot: u32,
         counters: LimitCounters,
     ) -> Result<(), DataplaneError> {
-        let inserted = kernel.inherited_counters.insert(slot, Raw(counters), 0);
+        let inserted = kernel.inherited_counters.insert(&slot, &Raw(counters), 0);
         inserted.map_err(map_error(maps::INHERITED_COUNTERS))?;
         self.limits.insert(slot, counters);
         Ok(())

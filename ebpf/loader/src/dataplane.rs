@@ -311,7 +311,7 @@ impl Dataplane {
             source: std::io::ErrorKind::Unsupported.into(),
         })?;
         let name = weir_abi::maps::TEST_CLOCK;
-        clock.set(0, now.0, 0).map_err(map_error(name))
+        clock.set(0, &now.0, 0).map_err(map_error(name))
     }
 
     /// Runs the program on a frame as if it had been received. Returns true if it passes. It is charged and

@@ -108,8 +108,8 @@ fn address(family: u8, words: [u32; 4]) -> IpAddr {
         return IpAddr::from(words[0].to_ne_bytes());
     }
     let mut bytes = [0; 16];
-    for (place, word) in bytes.chunks_exact_mut(4).zip(words) {
-        place.copy_from_slice(&word.to_ne_bytes());
+    for (place, word) in bytes.as_chunks_mut().0.iter_mut().zip(words) {
+        *place = word.to_ne_bytes();
     }
     IpAddr::from(bytes)
 }

@@ -174,7 +174,7 @@ impl Dataplane {
                 if rule.keyed != 0 && rule.hot_keys != hot_keys {
                     // All other bytes stay the same, so concurrent readers are not affected.
                     let rule = Rule { hot_keys, ..rule };
-                    self.maps.rules.set(index, Raw(rule), 0).map_err(&error)?;
+                    self.maps.rules.set(index, &Raw(rule), 0).map_err(&error)?;
                 }
             }
         }

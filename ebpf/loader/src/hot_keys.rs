@@ -162,7 +162,7 @@ pub(crate) fn insert(kernel: &mut Maps, known: &InstalledHotKey) -> Result<(), D
     const BPF_NOEXIST: u64 = 1;
     let inserted = kernel
         .hot
-        .insert(Raw(known.entry), u64::from(known.slot), BPF_NOEXIST);
+        .insert(&Raw(known.entry), &u64::from(known.slot), BPF_NOEXIST);
     inserted.map_err(map_error(maps::HOT))
 }
 

@@ -75,10 +75,8 @@ impl<'a> Types<'a> {
             let begin = header + word(offset)? as usize;
             Some(begin..begin + word(offset + WORD)? as usize)
         };
-        let types = bytes.get(part(8)?)?.chunks_exact(WORD);
-        let words: Vec<u32> = types
-            .filter_map(|word| Some(u32::from_ne_bytes(word.try_into().ok()?)))
-            .collect();
+        let (types, _) = bytes.get(part(8)?)?.as_chunks();
+        let words: Vec<u32> = types.iter().copied().map(u32::from_ne_bytes).collect();
         let mut positions = Vec::new();
         let mut position = 0;
         while let Some(info) = words.get(position + 1) {
@@ -116,8 +114,8 @@ impl<'a> Types<'a> {
             return None;
         }
         let count = info as u16 as usize;
-        let members = self.words.get(position + HEAD_WORDS..)?;
-        members.chunks_exact(3).take(count).find_map(|member| {
+        let (members, _) = self.words.get(position + HEAD_WORDS..)?.as_chunks::<3>();
+        members.iter().take(count).find_map(|member| {
             // The highest byte is the size of a bit field.
             let offset = (member[2] & 0xff_ffff) / 8;
             if self.is_named(member[0], name) {

@@ -111,10 +111,10 @@ impl ManagementMaps {
     pub(crate) fn write(&mut self, tables: &Tables) -> Result<(), LoadError> {
         let before = self.read()?;
         for (index, bits) in differences(&before.ports, &tables.ports) {
-            let written = self.ports.set(index, bits.unwrap_or(0), 0);
+            let written = self.ports.set(index, &bits.unwrap_or(0), 0);
             written.map_err(|source| refused(maps::MANAGEMENT_PORTS, source))?;
         }
-        let written = self.highest_port.set(0, tables.highest_port, 0);
+        let written = self.highest_port.set(0, &tables.highest_port, 0);
         written.map_err(|source| refused(maps::HIGHEST_MANAGEMENT_PORT, source))?;
 
         let written = self.sources.write(&tables.sources);

@@ -33,7 +33,7 @@ impl Dataplane {
             if rule.membership_end_ns != 0 {
                 // All other bytes stay the same, so concurrent readers are not affected.
                 let rule = with_membership_end(rule, end);
-                self.maps.rules.set(index, Raw(rule), 0).map_err(&error)?;
+                self.maps.rules.set(index, &Raw(rule), 0).map_err(&error)?;
             }
         }
         self.membership_end = end;

@@ -177,7 +177,7 @@ impl Object {
         self.sweep_table(sizes)?;
         let drawn = sys::random().map_err(|source| refused(name, source))?;
         // The seed is written last, because it marks the table as initialised.
-        seed.set(0, drawn | 1, 0)
+        seed.set(0, &(drawn | 1), 0)
             .map_err(|source| refused(name, source))?;
         sys::freeze(open()?.as_fd()).map_err(|source| refused(name, source))
     }

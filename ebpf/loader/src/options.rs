@@ -215,8 +215,8 @@ impl Cpus {
     #[must_use]
     pub fn of_this_host() -> Self {
         /// Maximum number of CPUs that a kernel supports.
-        const MOST: usize = 8_192;
-        let possible = aya::util::nr_cpus().unwrap_or(MOST) as u32;
+        const MOST: u32 = 8_192;
+        let possible = aya::util::nr_cpus().map_or(MOST, u32::from);
         let online = aya::util::online_cpus().map_or(possible, |online| online.len() as u32);
         Self { online, possible }
     }

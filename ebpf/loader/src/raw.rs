@@ -37,7 +37,7 @@ impl WordMap {
             return Err(io::ErrorKind::InvalidData.into());
         }
         let copies = if info.kind == sys::PER_CPU_ARRAY {
-            aya::util::nr_cpus().map_err(|(_, source)| source)?
+            aya::util::nr_cpus().map_err(|(_, source)| source)?.get() as usize
         } else {
             1
         };

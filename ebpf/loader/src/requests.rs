@@ -80,8 +80,13 @@ pub(crate) fn run(
             let what = format!("{count} of {} requests", batch.len());
             return Err(not_decided(&what));
         }
-        let answers = data[size_of::<InstallHeader>()..].chunks_exact(size_of::<InstallRequest>());
-        decided.extend(answers.filter_map(from_bytes::<InstallRequest>));
+        let answers = &data[size_of::<InstallHeader>()..];
+        let (answers, _) = answers.as_chunks::<{ size_of::<InstallRequest>() }>();
+        decided.extend(
+            answers
+                .iter()
+                .filter_map(|bytes| from_bytes::<InstallRequest>(bytes)),
+        );
     }
     Ok(decided)
 }

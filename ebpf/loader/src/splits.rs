@@ -116,7 +116,7 @@ impl Splits {
     }
 
     fn set(&mut self, kernel: &mut Maps, index: u32, record: Split) -> Result<(), DataplaneError> {
-        let written = kernel.splits.set(index, Raw(record), 0);
+        let written = kernel.splits.set(index, &Raw(record), 0);
         written.map_err(map_error(maps::SPLITS))?;
         self.records[index as usize] = record;
         Ok(())

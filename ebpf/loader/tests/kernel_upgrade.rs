@@ -489,7 +489,7 @@ fn a_stale_reserve_from_a_downgrade_closes_no_limit() {
         let mut slots = Array::<_, [u64; WORDS]>::try_from(Map::Array(pinned.unwrap())).unwrap();
         let mut slot = slots.get(&0, 0).unwrap();
         slot[offset_of!(LimitSlot, max_reserve) / size_of::<u64>()] = 64;
-        slots.set(0, slot, 0).unwrap();
+        slots.set(0, &slot, 0).unwrap();
         assert!((0..1_000).all(|_| !loaded.passes(&to(LOCAL))));
         drop(loaded);
         let older = format!("v4-{}-{}", SMALL.limit_slots, SMALL.key_slots);

@@ -149,8 +149,8 @@ pub(super) fn from_columns(wire: v1::Envelopes) -> Result<Vec<NodeEnvelope>, Wir
     check_lengths(count, &[wire.bursts.len()], FIELD)?;
     let mut nodes = Vec::with_capacity(found);
     let mut next = 0_usize;
-    for (identity, rows) in wire.nodes.chunks_exact(IDENTITY).zip(&wire.counts) {
-        let identity = identity.try_into().map_err(|_| inconsistent())?;
+    let (identities, _) = wire.nodes.as_chunks::<IDENTITY>();
+    for (&identity, rows) in identities.iter().zip(&wire.counts) {
         let count_here = *rows as usize;
         let end = next.checked_add(count_here).filter(|end| *end <= count);
         let end = end.ok_or_else(inconsistent)?;

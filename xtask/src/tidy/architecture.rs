@@ -123,6 +123,7 @@ pub(super) fn check_builds_without_std() -> Finding {
             shell::cargo("check --quiet --no-default-features --target-dir target/bare");
         cargo
             .args(["--package", package, "--target", target])
+            .arg("--ignore-rust-version")
             .env("CARGO_ENCODED_RUSTFLAGS", WITHOUT_STD)
             .env("CARGO_BUILD_BUILD_DIR", shell::root().join("target/bare"))
             .env("RUSTC", BARE_COMPILER)

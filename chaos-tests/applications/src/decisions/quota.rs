@@ -47,7 +47,13 @@ pub(crate) fn run(test: &Test) {
             kill_and_restart(&mut fleet, owner);
         });
     }
-    each_user(|port| while tally.sent.load(Relaxed) <= quota && tally.send(port) {});
+    each_user(|port| {
+        while tally.sent.load(Relaxed) <= quota {
+            if !tally.send(port) {
+                break;
+            }
+        }
+    });
     if !test.short {
         (0..HOSTS).for_each(|host| kill_and_restart(&mut fleet, host));
     }

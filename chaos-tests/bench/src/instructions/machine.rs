@@ -204,7 +204,6 @@ mod tests {
     fn run(program: &[(u8, u8, u8, i16, i32)]) -> Result<(u32, u64)> {
         let code = program.iter().map(|&(code, to, from, off, imm)| bpf_insn {
             code,
-            _bitfield_align_1: [],
             _bitfield_1: bpf_insn::new_bitfield_1(to, from),
             off,
             imm,

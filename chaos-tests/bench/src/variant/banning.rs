@@ -84,8 +84,8 @@ fn xdp_filter(site: &Site, bans: u32) -> Result<Xdp> {
     let mut map: PerCpuHashMap<_, u32, u64> = map.try_into()?;
     let cpus = aya::util::nr_cpus().map_err(|(path, error)| anyhow!("{path}: {error}"))?;
     for address in addresses(bans) {
-        let flags = PerCpuValues::try_from(vec![XDP_FILTER_SOURCE; cpus])?;
-        map.insert(address.to_bits().to_be(), flags, 0)?;
+        let flags = PerCpuValues::try_from(vec![XDP_FILTER_SOURCE; cpus.get() as usize])?;
+        map.insert(&address.to_bits().to_be(), flags, 0)?;
     }
     Xdp::attach_from(site, object, "xdpfilt_alw_ip")
 }

@@ -1,5 +1,7 @@
 //! Variants that use the lab's own kernel programs.
 
+use std::ffi::CString;
+
 use anyhow::{Context as _, Result};
 use aya::{
     Ebpf, EbpfLoader,
@@ -51,8 +53,9 @@ impl Xdp {
             .context("the object lacks this program")?
             .try_into()?;
         program.load()?;
+        let interface = CString::new(site.interface.as_str())?;
         site.namespace
-            .inside(|| program.attach(&site.interface, aya::programs::XdpMode::Driver))?
+            .inside(|| program.attach(&interface, aya::programs::XdpMode::Driver))?
             .with_context(|| format!("cannot attach {name}"))?;
         Ok(Self {
             _program: object,
@@ -81,11 +84,13 @@ impl Tc {
             .context("the object lacks this program")?
             .try_into()?;
         program.load()?;
+        let interface = CString::new(site.interface.as_str())?;
         site.namespace
             .inside(|| -> Result<()> {
-                tc::qdisc_add_clsact(&site.interface)?;
-                let options = tc::TcAttachOptions::Netlink(tc::NlOptions::default());
-                program.attach_with_options(&site.interface, TcAttachType::Ingress, options)?;
+                tc::qdisc_add_clsact(&interface)?;
+                let parent = TcAttachType::Ingress.into();
+                let options = tc::NlOptions::default();
+                program.attach(&interface, tc::TcAttach::Netlink { parent, options })?;
                 Ok(())
             })?
             .context("cannot attach the tc program")?;

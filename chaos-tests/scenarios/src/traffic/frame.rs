@@ -124,9 +124,10 @@ impl Flow {
 
 /// Returns the checksum of RFC 1071 over an even number of bytes.
 pub(super) fn internet_checksum(bytes: &[u8]) -> u16 {
-    let words = bytes
-        .chunks_exact(2)
-        .map(|pair| u32::from(u16::from_be_bytes([pair[0], pair[1]])));
+    let (pairs, _) = bytes.as_chunks();
+    let words = pairs
+        .iter()
+        .map(|&pair| u32::from(u16::from_be_bytes(pair)));
     let mut sum: u32 = words.sum();
     while sum > 0xffff {
         sum = (sum & 0xffff) + (sum >> 16);

@@ -32,7 +32,7 @@ impl Marks {
             .try_for_each(|index| self.0.remove(index))?;
         wanted
             .difference(&present)
-            .try_for_each(|index| self.0.insert(index, 1, 0))
+            .try_for_each(|index| self.0.insert(index, &1, 0))
     }
 }
 

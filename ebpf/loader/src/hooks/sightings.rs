@@ -94,7 +94,7 @@ impl Sightings {
             .iter()
             .fold(0, |bits, (link, _)| bits | interface_bit(link.index));
         if unseen != all {
-            self.unseen.set(0, all, 0)?;
+            self.unseen.set(0, &all, 0)?;
         }
         let tallies = counted.into_iter().map(|(link, received)| {
             let earlier = self.tallies.get(&link.index).copied();

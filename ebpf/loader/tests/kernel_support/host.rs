@@ -300,8 +300,8 @@ fn address(address: &Address) -> IpAddr {
         return IpAddr::from(address.words[0].to_ne_bytes());
     }
     let mut bytes = [0; 16];
-    for (place, word) in bytes.chunks_exact_mut(4).zip(address.words) {
-        place.copy_from_slice(&word.to_ne_bytes());
+    for (place, word) in bytes.as_chunks_mut().0.iter_mut().zip(address.words) {
+        *place = word.to_ne_bytes();
     }
     IpAddr::from(bytes)
 }
@@ -318,12 +318,8 @@ fn entry(slot: u32, key: Prefix) -> Entry {
         }
         IpAddr::V6(address) => {
             entry.family = 6;
-            for (word, bytes) in entry
-                .source
-                .iter_mut()
-                .zip(address.octets().chunks_exact(4))
-            {
-                *word = u32::from_ne_bytes(bytes.try_into().unwrap());
+            for (word, bytes) in entry.source.iter_mut().zip(address.octets().as_chunks().0) {
+                *word = u32::from_ne_bytes(*bytes);
             }
         }
     }

@@ -35,6 +35,6 @@ impl RetryBudget {
     #[must_use]
     pub fn spend(&self) -> bool {
         let spend = |requests: u32| requests.checked_sub(REQUESTS_PER_RETRY);
-        self.requests.fetch_update(Relaxed, Relaxed, spend).is_ok()
+        self.requests.try_update(Relaxed, Relaxed, spend).is_ok()
     }
 }

@@ -264,7 +264,7 @@ impl Returned {
         let hits = self.0.get(&charge.scoped().key);
         let hits = hits.filter(|&&hits| hits > 0 && outcome.verdict.is_over())?;
         let count = outcome.before.saturating_sub(*hits);
-        Some(Outcome::at(charge, count, outcome.reset)).filter(|_| !charge.exceeds(count))
+        (!charge.exceeds(count)).then(|| Outcome::at(charge, count, outcome.reset))
     }
 }
 

@@ -191,7 +191,7 @@ mod tests {
 
     use super::*;
 
-    const BUILT: &str = "debug/deps/built";
+    const BUILT: &str = "debug/build/lib/1/built";
     const TOOL: &str = "tools/envoy";
 
     fn sources(installer: &str) -> Snapshot {

@@ -15,13 +15,11 @@ use anyhow::{Context as _, Result};
 
 use crate::{check::snapshot::hash, output, shell};
 
-/// Directories below `target` with one entry for each unit of compilation. Cargo makes a missing entry again.
-const UNITS: [&str; 4] = [
-    "debug/deps",
-    "debug/build",
-    "debug/.fingerprint",
-    "debug/incremental",
-];
+/// The directory below `target` with a folder for each package, which has one for each unit of compilation. Cargo
+/// makes a missing unit again.
+const PACKAGES: &str = "debug/build";
+/// The directory below `target` with the compiler's own state of each unit.
+const INCREMENTAL: &str = "debug/incremental";
 /// Directories below `target` with other builds. Each is kept or removed as a whole.
 const BUILDS: [&str; 3] = ["bpf", "bare", "doc"];
 /// Directories below `target` with downloads. Each is kept or removed as a whole.
@@ -125,11 +123,10 @@ fn parts(target: &Path) -> Result<BTreeMap<String, Part>> {
             .chain(&DOWNLOADS)
             .map(|name| (*name).to_owned()),
     );
-    for folder in UNITS {
-        for entry in fs::read_dir(target.join(folder)).into_iter().flatten() {
-            names.push(format!("{folder}/{}", entry?.file_name().display()));
-        }
+    for package in entries(target, PACKAGES)? {
+        names.extend(entries(target, &package)?);
     }
+    names.extend(entries(target, INCREMENTAL)?);
     let mut parts = BTreeMap::new();
     for name in names.into_iter().filter(|name| target.join(name).exists()) {
         let mut part = Part::default();
@@ -137,6 +134,14 @@ fn parts(target: &Path) -> Result<BTreeMap<String, Part>> {
         parts.insert(name, part);
     }
     Ok(parts)
+}
+
+/// Returns the paths below `target` of all that a folder contains.
+fn entries(target: &Path, folder: &str) -> Result<Vec<String>> {
+    let found = fs::read_dir(target.join(folder)).into_iter().flatten();
+    found
+        .map(|entry| Ok(format!("{folder}/{}", entry?.file_name().display())))
+        .collect()
 }
 
 /// Adds a file, or all files below a directory, in any order.
@@ -194,11 +199,11 @@ mod tests {
             fs::write(path(name), text).unwrap();
         };
         let files = [
-            ("debug/deps/intact", true),
-            ("debug/deps/emptied", false),
-            ("debug/build/intact/out/code.rs", true),
-            ("debug/build/incomplete/output", false),
-            ("debug/build/incomplete/out/lost.rs", false),
+            ("debug/build/lib/intact/out/file", true),
+            ("debug/build/lib/emptied/out/file", false),
+            ("debug/build/script/intact/out/code.rs", true),
+            ("debug/build/script/incomplete/run/stdout", false),
+            ("debug/build/script/incomplete/out/lost.rs", false),
             ("debug/weir", false),
             ("tools/envoy", true),
             ("compose/data/image", true),
@@ -207,11 +212,14 @@ mod tests {
         ];
         files.iter().for_each(|(name, _)| write(name, "content"));
         let seal = Seal::of(target.path(), "rustc", 1).unwrap();
-        write("debug/deps/emptied", "");
-        write("debug/deps/unfinished", "con");
-        fs::remove_file(path("debug/build/incomplete/out/lost.rs")).unwrap();
+        write("debug/build/lib/emptied/out/file", "");
+        write("debug/build/lib/unfinished/out/file", "con");
+        fs::remove_file(path("debug/build/script/incomplete/out/lost.rs")).unwrap();
         seal.restore(target.path(), 1).unwrap();
-        for (name, stays) in files.into_iter().chain([("debug/deps/unfinished", false)]) {
+        for (name, stays) in files
+            .into_iter()
+            .chain([("debug/build/lib/unfinished/out/file", false)])
+        {
             assert_eq!(path(name).exists(), stays, "{name}");
         }
     }
@@ -219,7 +227,7 @@ mod tests {
     #[test]
     fn a_program_that_has_lost_its_content_but_not_its_size_and_time_is_removed() {
         let target = tempfile::tempdir().unwrap();
-        let program = target.path().join("debug/deps/program");
+        let program = target.path().join("debug/build/lib/program/out/file");
         fs::create_dir_all(program.parent().unwrap()).unwrap();
         fs::copy("/bin/true", &program).unwrap();
         let seal = Seal::of(target.path(), "rustc", 1).unwrap();

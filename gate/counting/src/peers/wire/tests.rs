@@ -2,7 +2,6 @@
 
 use std::num::NonZeroU32;
 
-use prost::Message as _;
 use weir_gate_core::{
     Bucket, Call, Counter, Demand, Errand, Grant, MAX_COUNTERS_PER_MESSAGE, Purpose, Record,
     RecordKind, RegionId, Reply, Window,
