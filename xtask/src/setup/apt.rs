@@ -27,8 +27,8 @@ const SERVICE_HELPERS: [&str; 4] = [
 /// The search path that apt gives to the scripts of packages by default.
 const SCRIPT_PATH: &str = "/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// Packages that would remove an installation from the program's makers. Any version in `PATH` will do.
-const ALSO_FROM_MAKERS: [&str; 3] = ["docker.io", "nodejs", "npm"];
+/// A package that would remove an installation from the program's makers. Any version in `PATH` will do.
+const ALSO_FROM_MAKERS: &str = "docker.io";
 
 /// Updates the list of packages.
 fn update() -> Result<()> {
@@ -45,7 +45,7 @@ pub(super) fn missing(wanted: &[Package]) -> Result<Vec<Package>> {
     let output = query.output().context("cannot run dpkg-query")?;
     let mut missing = not_installed(wanted, &String::from_utf8_lossy(&output.stdout));
     missing.retain(|package| {
-        !ALSO_FROM_MAKERS.contains(&package.name) || shell::find(package.content).is_none()
+        package.name != ALSO_FROM_MAKERS || shell::find(package.content).is_none()
     });
     Ok(missing)
 }

@@ -13,6 +13,8 @@ use crate::shell;
 
 /// The oldest Linux that Weir supports.
 const OLDEST_KERNEL: (u32, u32) = (6, 1);
+/// The oldest Node.js that runs the applications. That of Debian 12 is older.
+const OLDEST_NODE_JS: u32 = 26;
 /// The kernel's description of its types.
 const BTF: &str = "/sys/kernel/btf/vmlinux";
 /// Capabilities that fleets need, by number (capability.h). Root lacks them in most containers.
@@ -45,6 +47,8 @@ pub(super) struct Machine {
     /// True if the user has installed a compiler and a linker for kernel programs. Debian 12 is not examined,
     /// since chores install them there.
     has_own_bpf_compiler: bool,
+    /// The major version of the Node.js in `PATH`, if the chore needs one.
+    node_js: Option<u32>,
     /// Packages that the chore needs and the machine lacks.
     pub missing: Vec<Package>,
 }
@@ -75,6 +79,7 @@ impl Machine {
             kernel: text("/proc/sys/kernel/osrelease").trim().to_owned(),
             has_btf: Path::new(BTF).exists(),
             has_own_bpf_compiler: !is_debian_12 && has_bpf_compiler(),
+            node_js: needs_node_js(needs).then(node_js).flatten(),
             missing,
         })
     }
@@ -90,6 +95,11 @@ impl Machine {
             reasons.extend(self.uninstallable_packages());
         } else {
             reasons.extend(self.lacking_on_other_systems(needs));
+        }
+        if needs_node_js(needs) && self.node_js < Some(OLDEST_NODE_JS) {
+            reasons.push(format!(
+                "It needs Node.js {OLDEST_NODE_JS} or later in PATH, with npm."
+            ));
         }
         reasons.extend(lacking_without_conda(needs));
         let list: String = reasons
@@ -169,6 +179,15 @@ impl Machine {
     }
 }
 
+fn needs_node_js(needs: &[Need]) -> bool {
+    needs.contains(&Need::Applications) || needs.contains(&Need::RivalRedis)
+}
+
+fn node_js() -> Option<u32> {
+    let version = shell::output(shell::command("node").arg("--version")).ok()?;
+    version.strip_prefix('v')?.split('.').next()?.parse().ok()
+}
+
 fn lacking_without_conda(needs: &[Need]) -> Option<String> {
     let lacking = needs
         .iter()
@@ -238,6 +257,7 @@ mod tests {
             kernel: "6.1.0-13-amd64".to_owned(),
             has_btf: true,
             has_own_bpf_compiler: false,
+            node_js: None,
             missing: need::packages([Need::ZooKeeper]),
         };
         change(&mut machine);
@@ -284,6 +304,16 @@ mod tests {
             machine.missing.clear();
         });
         assert_eq!(machine.refusal(&[Need::BpfCompiler]), None);
+    }
+
+    #[test]
+    fn applications_need_a_current_node_js() {
+        let refusal =
+            |found| machine(|machine| machine.node_js = found).refusal(&[Need::Applications]);
+        for found in [None, Some(18)] {
+            assert!(refusal(found).unwrap().contains("Node.js 26 or later"));
+        }
+        assert_eq!(refusal(Some(26)), None);
     }
 
     #[test]

@@ -133,7 +133,7 @@ impl Need {
         const OPENTRACING: (&str, &str, &str) =
             ("libopentracing-c-wrapper0", "/usr/lib/ARCH-linux-gnu/libopentracing-c-wrapper.so.0", "a library of HAProxy");
         match self {
-            Self::Kernel | Self::Debian | Self::Helm => &[],
+            Self::Kernel | Self::Debian | Self::Helm | Self::RivalRedis => &[],
             Self::RedisClient if conda::is_available() => &[],
             Self::RedisClient => &[("redis-tools", "redis-cli", "a client of the gate")],
             Self::BpfCompiler => &[
@@ -224,8 +224,6 @@ impl Need {
                 CHROMIUM,
                 LUA,
                 OPENTRACING,
-                ("nodejs", "node", "runs Express, socket.io and oidc-provider"),
-                ("npm", "npm", "installs them, and is a client of the gate"),
                 ("git", "git", "a client of the gate"),
                 ("php-cli", "php", "runs an application behind a login proxy"),
                 ("php-redis", "/usr/share/doc/php-redis", "a client of the gate"),
@@ -244,10 +242,6 @@ impl Need {
                 ("nghttp2-client", "h2load", "the load of a benchmark"),
                 LUA,
                 OPENTRACING,
-            ],
-            Self::RivalRedis => &[
-                ("nodejs", "node", "reads the script of rate-limiter-flexible"),
-                ("npm", "npm", "installs that library"),
             ],
             Self::DebianRedis => &[
                 ("libatomic1", "/usr/lib/ARCH-linux-gnu/libatomic.so.1", "a library of Redis"),
