@@ -2,6 +2,8 @@
 
 use alloc::{format, string::String, vec::Vec};
 
+use unicode_properties::{GeneralCategoryGroup as Group, UnicodeGeneralCategory as _};
+
 /// Maximum number of names in a list.
 const MAX_LISTED_NAMES: usize = 8;
 
@@ -26,8 +28,10 @@ pub fn is_deceptive(letter: char) -> bool {
     if letter.is_ascii() {
         return letter.is_control();
     }
-    // After another character, the standard library leaves accents and vowel signs as they are.
-    String::from_iter([' ', letter]).escape_debug().count() > 2
+    matches!(
+        letter.general_category_group(),
+        Group::Other | Group::Separator
+    )
 }
 
 /// Returns a text from elsewhere with an escape for each [deceptive](is_deceptive) character.

@@ -186,7 +186,8 @@ fn url(text: &str) -> Result<String, String> {
 
 fn header(text: &str) -> Result<String, String> {
     let is_valid = |(name, value): (&str, &str)| {
-        name.parse::<HeaderName>().is_ok() && value.trim().parse::<HeaderValue>().is_ok()
+        name.parse::<HeaderName>().is_ok()
+            && HeaderValue::from_bytes(value.trim().as_bytes()).is_ok()
     };
     if text.split_once(':').is_some_and(is_valid) {
         Ok(text.to_owned())

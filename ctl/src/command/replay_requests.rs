@@ -4,6 +4,7 @@ use std::{fmt::Write as _, process::ExitCode};
 
 use anyhow::{Context as _, ensure};
 use weir_language::requests::{self, Scope};
+use weir_model::names::printable;
 
 use super::{WRONG_USAGE, check::verdict, print_json};
 use crate::{
@@ -83,7 +84,7 @@ fn table(outcome: &Outcome) -> String {
         for key in limit.keys.iter().filter(|key| !key.key.is_empty()) {
             let cells = [
                 String::new(),
-                key.key.escape_debug().to_string(),
+                printable(&key.key),
                 key.requests.to_string(),
                 key.limited.to_string(),
                 String::new(),

@@ -128,7 +128,7 @@ fn a_gate_alone_reaches_a_verdict_across_reloads() {
         "GET",
         "http://shop/cart",
         "--header",
-        &format!("cookie: uid={second}"),
+        &format!("cookie: uid={second}; name=Zoë"),
     ]))
     .expect(0, &["checkout = one-page"]);
 

@@ -19,7 +19,7 @@ use crate::{
 const NEW_LENGTH: u32 = 8;
 
 impl Chain {
-    /// Creates the array if it is missing, and checks that Weir can use it. Returns the number of entries to try.
+    /// Creates the array if it is missing, and checks that Weir can use it. Returns the number of its entries.
     pub(crate) fn prepare(&self) -> Result<u32, LoadError> {
         let array = match self.path.try_exists() {
             Ok(false) => self.create()?,
@@ -44,7 +44,7 @@ impl Chain {
                 self.path.display()
             );
         }
-        Ok(info.max_entries.min(MAX_CHAIN_LENGTH as u32))
+        Ok(info.max_entries)
     }
 
     /// Returns an error if the path is known to be unusable. It changes nothing, and sees nothing without privileges.

@@ -205,10 +205,12 @@ fn load_object(
     loader.override_global(maps::PACKET_FLAGS_OFFSET, &flags_offset, true);
     let ports = ephemeral_ports();
     loader.override_global(maps::EPHEMERAL_PORTS, &ports, true);
-    let chain_length = options.chain.as_ref().map_or(Ok(0), Chain::prepare)?;
+    let chain_entries = options.chain.as_ref().map_or(Ok(0), Chain::prepare)?;
+    let chain_length = chain_entries.min(maps::MAX_CHAIN_LENGTH as u32);
     loader.override_global(maps::CHAIN_LENGTH, &chain_length, true);
     if let Some(chain) = &options.chain {
         loader.map_pin_path(maps::CHAIN, &chain.path);
+        loader.map_max_entries(maps::CHAIN, chain_entries);
     }
     for name in [
         maps::LIMITS,
@@ -221,7 +223,13 @@ fn load_object(
         maps::KEYS,
         maps::KNOWN,
     ] {
-        loader.map_max_entries(name, memory::entries(name, options.sizes, options.cpus));
+        // aya refuses a pinned map with another number of entries, and the CPUs may have changed since its creation.
+        let path = pins.pin(name);
+        let entries = match path.exists() {
+            true => pinned_info(&path)?.max_entries,
+            false => memory::entries(name, options.sizes, options.cpus),
+        };
+        loader.map_max_entries(name, entries);
     }
     for name in maps::PINNED {
         let path = pins.pin(name);
@@ -231,12 +239,15 @@ fn load_object(
         }
         loader.map_pin_path(name, path);
     }
-    let object = loader
-        .load(&linked_object(record))
-        .map_err(|source| refused("the maps", source))?;
-    // aya does not check the shapes of existing maps.
     check_shapes(pins, options.sizes)?;
-    Ok(object)
+    loader
+        .load(&linked_object(record))
+        .map_err(|source| refused("the maps", source))
+}
+
+fn pinned_info(path: &Path) -> Result<sys::MapInfo, LoadError> {
+    let info = sys::open_pinned(path).and_then(|pinned| sys::info(pinned.as_fd()));
+    info.map_err(|source| file_error(path, source))
 }
 
 /// Checks that the pinned maps have the shapes that this version's object creates.
@@ -247,9 +258,7 @@ pub(crate) fn check_shapes(pins: &PinDirectory, sizes: Sizes) -> Result<(), Load
 }
 
 pub(crate) fn check_shape(name: &str, sizes: Sizes, path: &Path) -> Result<(), LoadError> {
-    let pinned = sys::open_pinned(path).map_err(|source| file_error(path, source))?;
-    let found: sys::MapInfo =
-        sys::info(pinned.as_fd()).map_err(|source| file_error(path, source))?;
+    let found = pinned_info(path)?;
     let (key, value, entries) = shape(name, sizes);
     // The programs work with any part of the counters in their arrays.
     let has_entries = found.max_entries == entries || memory::DEPEND_ON_CPUS.contains(&name);

@@ -4,8 +4,8 @@ use std::{fs, path::Path};
 
 use weir_abi::maps;
 use weir_loader::{
-    AttachMode, Condition, GrantRequest, InstallOutcome, LoadError, LoadOptions, ManagementEntry,
-    Preload, preload,
+    AttachMode, Clock, Condition, Cpus, GrantRequest, InstallOutcome, LoadError, LoadOptions,
+    ManagementEntry, Preload, preload,
 };
 use weir_model::{LimitId, Nanos, PolicyVersion};
 
@@ -86,6 +86,27 @@ fn a_restart_reuses_pinned_state() {
             outcomes[..],
             [InstallOutcome::Installed { renewed: true, .. }]
         ));
+    });
+}
+
+#[test]
+fn new_programs_keep_the_counters_that_were_made_for_other_cpus() {
+    TestHost::run(|host| {
+        host.wire("near", "far");
+        let mut options = host.options(&["near"]);
+        options.cpus.possible = u32::from(u16::MAX);
+        let first = host.load(&options).unwrap();
+        Wire::open("far").send(&udp(53));
+        wait_for("a packet", || {
+            first.counters().unwrap().totals.received.packets == 1
+        });
+        drop(first);
+
+        options.cpus = Cpus::of_this_host();
+        // Another clock needs other programs, as another release does.
+        options.clock = Clock::Test;
+        let second = host.load(&options).unwrap();
+        assert_eq!(second.counters().unwrap().totals.received.packets, 1);
     });
 }
 

@@ -236,7 +236,8 @@ impl Template {
                 }
             }
         }
-        let mut value = HeaderValue::try_from(text)
+        // Only bytes may go beyond ASCII, as a client's name or a segment of its path does.
+        let mut value = HeaderValue::try_from(text.into_bytes())
             .ok()
             .filter(|value| is_complete && !value.is_empty());
         if let Some(value) = &mut value {

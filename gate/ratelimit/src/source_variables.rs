@@ -156,8 +156,8 @@ fn xds_headers(variables: &Variables) -> Result<MetadataMap> {
     const NAME: &str = "CONFIG_GRPC_XDS_CLIENT_ADDITIONAL_HEADERS";
     let mut headers = HeaderMap::new();
     for (name, value) in variables.pairs(NAME, ':')? {
-        let (Ok(name), Ok(mut value)) = (HeaderName::try_from(&name), HeaderValue::try_from(value))
-        else {
+        let value = HeaderValue::from_bytes(value.as_bytes());
+        let (Ok(name), Ok(mut value)) = (HeaderName::try_from(&name), value) else {
             return Err(VariableError(format!(
                 "{NAME}: `{name}` is not a valid header"
             )));

@@ -11,6 +11,7 @@ use serde_json::json;
 use tracing::info;
 use weir_admission::{CallError, Identity};
 use weir_language::experiment::no_such;
+use weir_model::names::printable;
 use weir_proto::gate::v1::{
     CallQuestion, CustomerQuestion, ExplainQuestion, GateQuestion, GateReply, ResetQuestion,
     TailQuestion, gate_question::Kind,
@@ -67,7 +68,7 @@ async fn explain(gateway: &Gateway, question: ExplainQuestion) -> Result<GateRep
         let (name, value) = line.split_once(':').ok_or("a header has no colon")?;
         Ok((
             name.parse::<HeaderName>()?,
-            value.trim().parse::<HeaderValue>()?,
+            HeaderValue::from_bytes(value.trim().as_bytes())?,
         ))
     });
     let mut headers: HeaderMap = headers.collect::<Result<_, Obstacle>>()?;
@@ -151,16 +152,16 @@ async fn reset(
     let mut text = match key.as_str() {
         key if !was_used && !key.is_empty() => format!(
             "{} had used nothing of the limit {limit}; `weir explain` shows the key of a request or a call",
-            key.escape_debug()
+            printable(key)
         ),
         "" => format!("limit {limit} is whole again"),
-        key => format!("{} has the whole limit {limit} again", key.escape_debug()),
+        key => format!("{} has the whole limit {limit} again", printable(key)),
     };
     if parts.len() > 1 || !was_used {
         text.extend(
             parts
                 .iter()
-                .map(|(name, value)| format!("\n  {name}: {}", value.escape_debug())),
+                .map(|(name, value)| format!("\n  {name}: {}", printable(value))),
         );
     }
     let parts = serde_json::Value::from_iter(parts);

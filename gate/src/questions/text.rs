@@ -71,7 +71,7 @@ pub(super) fn page(explanation: &Explanation) -> String {
 
 /// Returns a line for each limit of a call, and one for the verdict.
 pub(super) fn page_of_call(action: &str, preview: &CallPreview) -> String {
-    let mut rows = vec![("action", action.escape_debug().to_string())];
+    let mut rows = vec![("action", printable(action))];
     rows.extend(preview.limits.iter().flat_map(limit_rows));
     rows.extend(
         preview
@@ -173,13 +173,13 @@ fn client(
         parts.push(format!(
             "{}/{}",
             identity.auth,
-            identity.customer.escape_debug()
+            printable(&identity.customer)
         ));
         parts.extend(
             identity
                 .plan
                 .iter()
-                .map(|plan| format!("plan {}", plan.escape_debug())),
+                .map(|plan| format!("plan {}", printable(plan))),
         );
     }
     parts.extend(denial.clone());
@@ -219,7 +219,7 @@ fn minimum(preview: &MinimumPreview) -> String {
             "{rate}, {} of {} left for {}; {verdict}",
             own.remaining,
             own.capacity,
-            own.key.escape_debug()
+            printable(&own.key)
         ),
         None => format!("none for this client; {verdict}"),
     }
@@ -251,7 +251,7 @@ fn limit(preview: &LimitPreview) -> String {
     };
     let key = match counter.key.as_str() {
         "" => String::new(),
-        key => format!(" for {}", key.escape_debug()),
+        key => format!(" for {}", printable(key)),
     };
     let restored = match counter.reset_ms {
         0 => String::new(),

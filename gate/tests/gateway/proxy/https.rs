@@ -131,6 +131,12 @@ async fn the_name_selects_the_certificate_and_plain_text_is_redirected() {
         (reply.status, reply.header("location")),
         (308, Some(&*location))
     );
+    let reply = site.gate.get("/Zoë", &[("host", "a.test")]).await;
+    assert!(
+        reply.headers["location"]
+            .as_bytes()
+            .ends_with("/Zoë".as_bytes())
+    );
     assert_eq!(site.gate.get("/weir/authorize", &[]).await.status, 404);
     for (token, status) in [("abc", 200), ("../../a", 308)] {
         let path = format!("/.well-known/acme-challenge/{token}");

@@ -37,7 +37,7 @@ pub(crate) fn request(
 ) -> Request<Body> {
     let mut request = Request::builder().method(method).uri(target);
     for (name, value) in headers {
-        request = request.header(*name, *value);
+        request = request.header(*name, value.as_bytes());
     }
     request.body(body(content.to_owned())).unwrap()
 }

@@ -2,7 +2,9 @@
 
 use std::{fs, path::PathBuf};
 
-use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, PKCS_ECDSA_P256_SHA256,
+};
 use tempfile::TempDir;
 
 /// An authority, with a directory for its files.
@@ -13,7 +15,7 @@ pub(crate) struct Authority {
 
 impl Authority {
     pub(crate) fn new() -> Self {
-        let key = KeyPair::generate().unwrap();
+        let key = new_key();
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params
@@ -40,7 +42,7 @@ impl Authority {
 
     /// Like [`Self::issue`], for a certificate that expires at the start of a year.
     pub(crate) fn issue_until(&self, name: &str, year: i32) -> (PathBuf, PathBuf) {
-        let key = KeyPair::generate().unwrap();
+        let key = new_key();
         let mut params = CertificateParams::new([name.to_owned()]).unwrap();
         params.not_after = rcgen::date_time_ymd(year, 1, 1);
         let certificate = params.signed_by(&key, &self.issuer).unwrap();
@@ -54,4 +56,9 @@ impl Authority {
             write("key", key.serialize_pem()),
         )
     }
+}
+
+/// Returns a key on a curve that Envoy accepts by default.
+fn new_key() -> KeyPair {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap()
 }

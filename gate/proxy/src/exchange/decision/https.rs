@@ -45,7 +45,10 @@ pub(super) fn redirect(
         host_name(host),
         port.unwrap_or_default()
     );
-    let location = location.try_into().map_err(ErrorResponse::malformed)?;
+    let location = location
+        .into_bytes()
+        .try_into()
+        .map_err(ErrorResponse::malformed)?;
     Ok(own(
         StatusCode::PERMANENT_REDIRECT,
         HeaderMap::from_iter([(LOCATION, location)]),
