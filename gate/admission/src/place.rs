@@ -188,7 +188,7 @@ mod tests {
             let [all, rest] = mixed(seed, &["id=a", " id = \"a\" "], &others);
             let lines = all
                 .chunks(2)
-                .map(|pairs| (COOKIE, pairs.join(";").try_into().unwrap()));
+                .map(|pairs| (COOKIE, pairs.join(";").into_bytes().try_into().unwrap()));
             let headers: HeaderMap = lines.collect();
             let count = all.len() - rest.len();
             assert_eq!(

@@ -111,7 +111,7 @@ mod tests {
             ("198.51.100.1", "198.51.100.2", "198.51.100.2"),
             ("198.51.100.1", "", "198.51.100.1"),
         ] {
-            let header = |line: &str| (name.clone(), line.parse().unwrap());
+            let header = |line: &str| (name.clone(), line.as_bytes().try_into().unwrap());
             let headers = lines.lines().map(header).collect();
             let found = client(peer.parse().unwrap(), &headers, &name, &proxies);
             assert_eq!(found.to_string(), expected, "{lines}");
@@ -143,7 +143,8 @@ mod tests {
                 format!("for=\"203.0.113.9:47\";host=\"{host}\", for=198.51.100.2"),
             ] {
                 let line = format!("{own}, {element}");
-                let headers = HeaderMap::from_iter([(FORWARDED, line.parse().unwrap())]);
+                let headers =
+                    HeaderMap::from_iter([(FORWARDED, line.as_bytes().try_into().unwrap())]);
                 let found = client(proxy, &headers, &FORWARDED, &proxies);
                 assert_eq!(found.to_string(), "203.0.113.9", "seed {seed}: {line}");
             }
