@@ -55,15 +55,16 @@ impl Fleet {
 impl<const HOSTS: usize> Fleet<HOSTS> {
     /// Starts up to three hosts, as [`Fleet::start`] does.
     pub fn of_size(requests: &str, configure: impl Fn(&mut GateLauncher)) -> Self {
-        Self::with_gates(requests, |node| Gate::beside(node, &configure))
+        Self::with_gates(requests, "", |node| Gate::beside(node, &configure))
     }
 }
 
 impl<const HOSTS: usize, G: FleetGate> Fleet<HOSTS, G> {
-    /// Starts a fleet as [`Fleet::of_size`] does. `start_gate` starts the gate beside a node, and need not wait.
-    pub fn with_gates(requests: &str, start_gate: impl FnMut(&Node) -> G) -> Self {
+    /// Starts a fleet as [`Fleet::of_size`] does, with `tables` at the end of each node file. `start_gate` starts the
+    /// gate beside a node, and need not wait.
+    pub fn with_gates(requests: &str, tables: &str, start_gate: impl FnMut(&Node) -> G) -> Self {
         let room = Room::reserve::<HOSTS>();
-        let (zookeeper, nodes) = start_nodes(requests);
+        let (zookeeper, nodes) = start_nodes(requests, tables);
         let mut gates = nodes.each_ref().map(start_gate);
         gates.iter_mut().for_each(G::wait_until_ready);
         let fleet = Self {
@@ -81,7 +82,7 @@ impl<const HOSTS: usize, G: FleetGate> Fleet<HOSTS, G> {
     #[must_use]
     pub fn with_new_nodes(self, requests: &str) -> Self {
         drop((self.nodes, self.zookeeper));
-        let (zookeeper, nodes) = start_nodes(requests);
+        let (zookeeper, nodes) = start_nodes(requests, "");
         Self {
             gates: self.gates,
             nodes,
@@ -126,14 +127,17 @@ impl<const HOSTS: usize, G: FleetGate> Fleet<HOSTS, G> {
 }
 
 /// Starts ZooKeeper and nodes, and applies a requests file.
-fn start_nodes<const HOSTS: usize>(requests: &str) -> (ZooKeeperServer, [Node; HOSTS]) {
+fn start_nodes<const HOSTS: usize>(
+    requests: &str,
+    tables: &str,
+) -> (ZooKeeperServer, [Node; HOSTS]) {
     // The heap has room for the most API keys and overrides.
     let options = Options {
         heap_mib: 512,
         ..Options::default()
     };
     let zookeeper = ZooKeeperServer::start(options).expect("ZooKeeper starts");
-    let nodes = Node::fleet(&zookeeper.connect_string());
+    let nodes = Node::fleet_with(&zookeeper.connect_string(), tables);
     apply(&nodes[0], requests);
     (zookeeper, nodes)
 }

@@ -34,7 +34,12 @@ impl Node {
     /// host only once that term has committed. This waits for that too.
     #[must_use]
     pub fn fleet<const COUNT: usize>(zookeeper: &str) -> [Self; COUNT] {
-        let start = |index| Self::start(zookeeper, &format!("node-{}", index + 1), "");
+        Self::fleet_with(zookeeper, "")
+    }
+
+    /// Does the same with these tables at the end of each node file.
+    pub(crate) fn fleet_with<const COUNT: usize>(zookeeper: &str, tables: &str) -> [Self; COUNT] {
+        let start = |index| Self::start(zookeeper, &format!("node-{}", index + 1), tables);
         let nodes = std::array::from_fn(start);
         nodes.iter().for_each(Self::wait_until_ready);
         if COUNT >= 3 {

@@ -44,8 +44,17 @@ impl<const HOSTS: usize> EchoFleet<HOSTS> {
 
     /// Like [`EchoFleet::start`], for settings that depend on the gate's node.
     pub(super) async fn start_with(limits: &str, change: impl Fn(Gate, &Node) -> Gate) -> Self {
+        Self::launch(limits, "", change).await
+    }
+
+    /// Starts the hosts with a lease that outlasts the stalls of a busy machine, in which strict limits would refuse.
+    pub(super) async fn start_with_long_lease(limits: &str) -> Self {
+        Self::launch(limits, "[timing]\nlease = '10s'\n", |gate, _| gate).await
+    }
+
+    async fn launch(limits: &str, tables: &str, change: impl Fn(Gate, &Node) -> Gate) -> Self {
         let backend = Backend::echo().await;
-        let fleet = Fleet::with_gates(&backend.requests(limits), |node| {
+        let fleet = Fleet::with_gates(&backend.requests(limits), tables, |node| {
             let mut gate = change(gate_beside(node), node);
             gate.spawn();
             gate

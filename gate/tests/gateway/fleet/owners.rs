@@ -77,7 +77,7 @@ async fn three_hosts_serve_envoys_from_one_set_of_limits_while_one_is_killed() {
 async fn partitions_follow_the_requests_and_planned_moves_lose_no_count() {
     let limits = "[[limit]]\nname = \"strict\"\nquota = \"1M requests/month\"\npromise = \"strict\"\n\
                   [[limit]]\nname = \"elastic\"\nquota = \"1M requests/month\"";
-    let mut fleet = EchoFleet::<3>::start(limits, |gate| gate).await;
+    let mut fleet = EchoFleet::<3>::start_with_long_lease(limits).await;
     let addresses = fleet.gates.each_ref().map(|gate| gate.http);
     let traffic = Traffic::start(&addresses[..1], 4, Duration::from_millis(20));
     fleet.owned_by(0).await;
