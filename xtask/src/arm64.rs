@@ -31,7 +31,10 @@ pub(crate) fn build(profile: &str, programs: &[&str]) -> Result<PathBuf> {
         )
         .env(
             "CARGO_ENCODED_RUSTFLAGS",
-            format!("--sysroot={}\u{1f}{NEWER_FEATURES}", library.display()),
+            format!(
+                "--sysroot={}\u{1f}{NEWER_FEATURES}\u{1f}-Aunused_features",
+                library.display()
+            ),
         );
     shell::run(&mut cargo)?;
     Ok(target
