@@ -96,6 +96,13 @@ impl Timing {
         self.lease / 2
     }
 
+    /// Returns the age from which an answer to a proposal no longer shows that a member lives. An idle fleet answers
+    /// only once in a renewal period.
+    #[must_use]
+    pub fn max_answer_age(self) -> Duration {
+        (self.renewal_period() + self.tick * 3).max(self.max_report_age())
+    }
+
     /// Returns the age from which a report is ignored in the allocation.
     #[must_use]
     pub fn max_report_age(self) -> Duration {

@@ -61,7 +61,7 @@ impl View<'_> {
     pub(super) fn tick_period(&self) -> Duration {
         let follower = self.enforcement.follower();
         let lengthened = follower.and_then(Follower::report_period);
-        lengthened.unwrap_or(self.node_info.tick)
+        lengthened.unwrap_or(self.node_info.timing.tick)
     }
 }
 
@@ -447,7 +447,7 @@ impl Snapshot {
         let counters = [
             (
                 "weir_commit_gaps_total",
-                "Gaps of more than three periods between two commits that arrived here.",
+                "Gaps between the commits that arrived here, in which at least one was missed.",
                 self.outages.commit_gaps,
             ),
             (

@@ -11,6 +11,8 @@ const MAX_PERIODS_WITHOUT_COMMIT: u32 = 3;
 /// Tracks commits and leases since the daemon started.
 #[derive(Debug)]
 pub(super) struct OutageTracker {
+    /// The time between two commits of an idle fleet.
+    renewal_period: Duration,
     last: Option<(ProposalId, Nanos)>,
     is_on_floor: bool,
     counts: OutageCounts,
@@ -19,23 +21,22 @@ pub(super) struct OutageTracker {
 /// Interruptions since the daemon started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct OutageCounts {
-    /// Number of times that more than three periods passed between two commits.
+    /// Number of times that a commit came late.
     pub(super) commit_gaps: u64,
     /// Number of times that this host fell from its grants to its floors.
     pub(super) floor_falls: u64,
 }
 
-impl Default for OutageTracker {
-    fn default() -> Self {
+impl OutageTracker {
+    pub(super) fn new(renewal_period: Duration) -> Self {
         Self {
+            renewal_period,
             last: None,
             is_on_floor: true,
             counts: OutageCounts::default(),
         }
     }
-}
 
-impl OutageTracker {
     /// Records a commit. Repeated commits are ignored: they only show that the leader is alive.
     pub(super) fn record_commit(&mut self, position: ProposalId, period: Duration, now: Nanos) {
         let Some((last, at)) = self.last else {
@@ -46,7 +47,7 @@ impl OutageTracker {
             return;
         }
         let gap = now - at;
-        if gap > period * MAX_PERIODS_WITHOUT_COMMIT {
+        if gap > (period * MAX_PERIODS_WITHOUT_COMMIT).max(self.renewal_period + period) {
             self.counts.commit_gaps += 1;
             let gap_ms = gap.as_millis();
             info!(term = %position.term, gap_ms, "commits go on");
@@ -101,7 +102,7 @@ mod tests {
 
     #[test]
     fn a_gap_is_more_than_three_periods_between_two_commits() {
-        let mut tracker = OutageTracker::default();
+        let mut tracker = OutageTracker::new(2 * TICK);
         tracker.record_commit(at(1, 1), TICK, ms(9_000));
         tracker.record_commit(at(1, 2), TICK, ms(9_300));
         assert_eq!(
@@ -121,8 +122,18 @@ mod tests {
     }
 
     #[test]
+    fn the_renewals_of_a_long_lease_are_no_gaps() {
+        let mut tracker = OutageTracker::new(10 * TICK);
+        tracker.record_commit(at(1, 1), TICK, ms(1_000));
+        tracker.record_commit(at(1, 2), TICK, ms(2_100));
+        assert_eq!(tracker.counts().commit_gaps, 0);
+        tracker.record_commit(at(1, 3), TICK, ms(3_201));
+        assert_eq!(tracker.counts().commit_gaps, 1);
+    }
+
+    #[test]
     fn a_lost_lease_is_counted_once_and_a_start_is_not() {
-        let mut tracker = OutageTracker::default();
+        let mut tracker = OutageTracker::new(2 * TICK);
         for has_grants in [None, Some(false), Some(true), Some(true)] {
             tracker.record_grants(has_grants);
         }

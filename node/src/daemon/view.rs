@@ -11,6 +11,7 @@ use weir_coord_core::{
     leader::{Absence, GrantView, MemberHealth, MemberView, ShareView},
     partitions::GateView,
     record::MemberRecord,
+    timing::Timing,
 };
 use weir_model::{
     Limit, LimitId, Nanos, NodeId, Policy, Term, UnitsPerSecond, message::ListReport,
@@ -41,8 +42,8 @@ pub struct NodeInfo {
     pub address: String,
     /// The configured ZooKeeper servers; empty with the embedded coordinator.
     pub zookeeper_servers: String,
-    /// Time between two reports.
-    pub tick: Duration,
+    /// The tick and the lease of its node file.
+    pub timing: Timing,
     /// Traffic that passes before any limit is checked.
     pub management: Vec<ManagementEntry>,
     /// The ports of ZooKeeper and Weir in that list; `None` unless it is the default one.

@@ -258,7 +258,7 @@ async fn enforce(
         name: name.to_owned(),
         address: String::new(),
         zookeeper_servers: String::new(),
-        tick: Timing::DEFAULT.tick,
+        timing: Timing::DEFAULT,
         management: config::default_management(&[]),
         default_fleet_ports: Some(vec![GATE_PORT]),
     };

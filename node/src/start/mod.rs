@@ -510,7 +510,7 @@ fn node_info(config: &NodeConfig, address: &str, zookeeper_servers: &str) -> Nod
         name: config.node.name.clone(),
         address: address.to_owned(),
         zookeeper_servers: zookeeper_servers.to_owned(),
-        tick: config.timing.tick,
+        timing: timing(config),
         management: config.management.clone(),
         default_fleet_ports: (config.has_default_management).then(|| config.fleet_ports.clone()),
     }

@@ -22,7 +22,7 @@ impl Leader {
         let staying = self.participating(now);
         let staying: Vec<_> = staying.filter(|(node, _)| !self.leaves(*node)).collect();
         // A late report does not show that a member lives. An answer to a recent proposal does.
-        let is_recent = |(_, at): (_, Nanos)| now - at <= self.timing.max_report_age();
+        let is_recent = |(_, at): (_, Nanos)| now - at <= self.timing.max_answer_age();
         let votes = |member: &Member| {
             member.acknowledged.is_some_and(is_recent)
                 && member.last_report.is_some_and(|last| !last.abstains)

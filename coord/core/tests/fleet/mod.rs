@@ -36,6 +36,18 @@ pub(crate) fn member(number: usize) -> MemberRecord {
 
 /// Creates a leader of these members, under a policy with one limit.
 pub(crate) fn leader(
+    number_and_term: (usize, u64),
+    voters: impl IntoIterator<Item = usize>,
+    members: Vec<MemberRecord>,
+    limit: Limit,
+    now: Nanos,
+) -> Leader {
+    leader_with(TIMING, number_and_term, voters, members, limit, now)
+}
+
+/// Does the same with another timing.
+pub(crate) fn leader_with(
+    timing: Timing,
     (number, term): (usize, u64),
     voters: impl IntoIterator<Item = usize>,
     members: Vec<MemberRecord>,
@@ -56,7 +68,7 @@ pub(crate) fn leader(
             term: Term(term),
             leader: Some(id(number)),
             voters: voters.clone(),
-            lease: TIMING.lease,
+            lease: timing.lease,
             ..TermRecord::NO_LEADER
         },
         adopted: None,
@@ -64,7 +76,7 @@ pub(crate) fn leader(
         policy: (PolicyVersion(1), policy),
         in_force: PolicyRecord::settled(PolicyVersion(1)),
     };
-    Leader::new(term_start, TIMING, now)
+    Leader::new(term_start, timing, now)
 }
 
 /// Creates a node in its first incarnation.
