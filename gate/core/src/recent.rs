@@ -95,6 +95,8 @@ struct Entry {
     count: u64,
     resets_at: Duration,
     over_until: Duration,
+    /// The last time at which this server gave hits back. A refusal of an earlier request says nothing about later ones.
+    refunded_at: Option<Duration>,
     block: Option<Block>,
     block_ends_at: Duration,
     is_borrowing: bool,
@@ -121,7 +123,7 @@ impl Default for Recent {
 impl Recent {
     pub(crate) fn plan(&mut self, charge: Charge, servers: NonZeroU32, now: Time) -> Plan {
         // Charges that follow a reset must not get an earlier refusal while its answer is under way.
-        self.forget_cleared(charge);
+        self.forget_cleared(charge, now.monotonic);
         let shard = &mut self.shards[charge.key.partition().index()];
         self.keys -= shard.remove_expired(CHECKS_PER_REQUEST, now.monotonic);
         let (keys, tick) = (self.keys, self.ticks);
@@ -172,7 +174,7 @@ impl Recent {
         now: Duration,
     ) -> Option<(Charge, Block)> {
         let Ask { charge, wanted, .. } = request.ask;
-        self.forget_cleared(charge);
+        self.forget_cleared(charge, now);
         let Some(entry) = self.shards[charge.key.partition().index()]
             .entries
             .value_mut(charge.key)
@@ -197,21 +199,22 @@ impl Recent {
     }
 
     /// Leaves the next refusal of a key to its owner, since this server has given hits back.
-    pub(crate) fn forget_refusal(&mut self, key: Key) {
+    pub(crate) fn forget_refusal(&mut self, key: Key, now: Duration) {
         if let Some(entry) = self.shards[key.partition().index()].entries.value_mut(key) {
             entry.over_until = Duration::ZERO;
+            entry.refunded_at = Some(now);
         }
     }
 
     /// Does the same for the keys that a charge empties.
-    fn forget_cleared(&mut self, charge: Charge) {
+    fn forget_cleared(&mut self, charge: Charge, now: Duration) {
         if charge.clearing == Some(Clearing::AllPeriods) {
             let keys = self.shards[charge.key.partition().index()].entries.keys();
             for key in Vec::from_iter(keys.filter(|key| key.has_values_of(charge.key))) {
-                self.forget_refusal(key);
+                self.forget_refusal(key, now);
             }
         } else if charge.clearing.is_some() {
-            self.forget_refusal(charge.key);
+            self.forget_refusal(charge.key, now);
         }
     }
 
@@ -313,6 +316,7 @@ impl Entry {
             count: 0,
             resets_at: now,
             over_until: now,
+            refunded_at: None,
             block: None,
             block_ends_at: now,
             is_borrowing: false,
@@ -397,7 +401,7 @@ impl Entry {
         // A bucket names the time for these hits. Fewer hits may fit sooner.
         let is_repeated =
             is_over && (charge.limit.is_window() || (charge.hits <= 1 && charge.overdraft == 0));
-        let over_for = if is_repeated {
+        let over_for = if is_repeated && self.refunded_at < Some(request.asked_at) {
             outcome.reset.min(MAX_OVER)
         } else {
             Duration::ZERO

@@ -173,13 +173,8 @@ impl Engine {
             deciding::refund(&mut self.counts.debts, charge, block, receipt.epoch, now);
             return;
         }
-        self.recent.forget_refusal(charge.key);
+        self.recent.forget_refusal(charge.key, now.monotonic);
         self.give_back(charge, Block { tokens, receipt }, 0, now);
-    }
-
-    /// Leaves the next decision about the key of a charge to its owner, although that has just refused one.
-    pub fn forget_refusal(&mut self, charge: Charge) {
-        self.recent.forget_refusal(charge.scoped().key);
     }
 
     fn request(&mut self, charge: Charge, now: Time) -> (u64, Pending) {

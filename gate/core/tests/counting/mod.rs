@@ -6,6 +6,7 @@ mod dealing;
 mod detached;
 mod gateway;
 mod properties;
+mod refusals;
 mod resets;
 mod strict;
 

@@ -289,12 +289,6 @@ impl Reservation {
 
     /// Withdraws the refusals that `returned` hits may have caused. Returns true if another refusal remains.
     fn reconsider(&mut self, asked: &[Charge], returned: &Returned) -> bool {
-        let hub = self.counting.hub();
-        // This gate would repeat the owner's refusal to later calls.
-        let excuse = |charge, outcome| {
-            let excused = returned.excuse(charge, outcome);
-            excused.inspect(|_| hub.forget_refusal(charge))
-        };
         let mut is_certain = false;
         for (index, asked) in asked.iter().enumerate() {
             if self.is_overruled(index) {
@@ -306,10 +300,10 @@ impl Reservation {
                 ..self.charges[index]
             };
             let holder = self.holder(index);
-            let may_have_minimum =
-                holder.is_some_and(|holder| excuse(holder.charge, holder.outcome).is_some());
+            let may_have_minimum = holder
+                .is_some_and(|holder| returned.excuse(holder.charge, holder.outcome).is_some());
             let outcome = &mut self.outcomes[index];
-            *outcome = excuse(charge, *outcome).unwrap_or(*outcome);
+            *outcome = returned.excuse(charge, *outcome).unwrap_or(*outcome);
             is_certain |=
                 index < self.enforced && outcome.verdict != Verdict::Within && !may_have_minimum;
         }

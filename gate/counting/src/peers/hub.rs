@@ -179,11 +179,6 @@ impl Hub {
             })
     }
 
-    /// Leaves the next decision about the key of a charge to its owner.
-    pub(crate) fn forget_refusal(&self, charge: Charge) {
-        self.change_for(&charge, |state, _| state.engine.forget_refusal(charge));
-    }
-
     /// Renews the slot of an admitted charge until it is refunded.
     pub(crate) fn hold(&self, charge: Charge, receipt: Receipt) {
         self.lock().engine.hold(charge, receipt);
