@@ -5,6 +5,7 @@ mod calendars;
 mod dealing;
 mod detached;
 mod gateway;
+mod pair;
 mod properties;
 mod refusals;
 mod resets;
