@@ -38,8 +38,9 @@ impl Session {
             return false;
         };
         let cookies = headers.get_all(header::COOKIE).iter();
-        let cookies = cookies.filter_map(|value| value.to_str().ok());
-        let mut pairs = cookies.flat_map(|value| value.split(';'));
+        // The cookies of other programs on this host may have any bytes.
+        let pairs = cookies.flat_map(|value| value.as_bytes().split(|&byte| byte == b';'));
+        let mut pairs = pairs.filter_map(|pair| str::from_utf8(pair).ok());
         pairs.any(|pair| {
             let pair = pair.trim().split_once('=');
             pair.is_some_and(|(name, shown)| name == COOKIE && secret.is(shown))
@@ -61,7 +62,7 @@ mod tests {
     use super::*;
 
     fn headers(name: header::HeaderName, value: &str) -> HeaderMap {
-        HeaderMap::from_iter([(name, value.parse().expect("a header's value"))])
+        HeaderMap::from_iter([(name, value.as_bytes().try_into().expect("a header's value"))])
     }
 
     #[test]
@@ -74,6 +75,7 @@ mod tests {
             |session: &Session, value: &str| session.has_cookie(&headers(header::COOKIE, value));
         assert!(shows(&own, pair));
         assert!(shows(&own, &format!("other=1; {pair}")));
+        assert!(shows(&own, &format!("name=Zoë; {pair}")));
         assert!(!shows(&other, pair));
         assert!(!shows(&own, &pair[..pair.len() - 1]));
         assert!(!shows(&own, &format!("{COOKIE}=")));
