@@ -197,6 +197,7 @@ fn a_listed_user_leaves_the_other_experiments_of_the_layer() {
     assert_eq!(experiment_of(user), "other");
     Ran::of(&mut weir(&["experiment", "arm", "checkout-1", user]))
         .expect(0, &["takes no part in checkout-1: listed by another"]);
+    Ran::of(&mut weir(&["experiment", "arm", "checkout-1", "नमस्ते"])).expect(0, &["नमस्ते "]);
     Ran::of(&mut weir(&["experiment", "stop", "other"])).expect(0, &["short: 1 listed user"]);
     assert_eq!(experiment_of(user), "checkout-1");
 }

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use serde_json::json;
 use tonic::{Code, Response, Status};
 use weir_language::{FileKind, LANGUAGE_LEVEL, Problem, Scope, experiment, requests};
+use weir_model::names::printable;
 use weir_proto::admin::{
     MAX_REPLY_BYTES,
     v1::{self, experiments_client::ExperimentsClient},
@@ -266,7 +267,7 @@ fn find_arm(cli: &Cli, name: &str, unit: &str) -> anyhow::Result<ExitCode> {
             (true, None) => "listed by another experiment of its layer".to_owned(),
             (false, _) => format!("slot {slot}{in_layer}"),
         };
-        println!("{} {place} {name}: {cause}", unit.escape_debug());
+        println!("{} {place} {name}: {cause}", printable(unit));
     }
     Ok(ExitCode::SUCCESS)
 }
