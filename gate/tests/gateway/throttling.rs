@@ -169,10 +169,7 @@ async fn clients_that_send_no_body_hold_no_slots() {
     let head = "PUT /low HTTP/1.1\r\nhost: a\r\ncontent-length: 1\r\nexpect: 100-continue\r\n\r\n";
     let mut slow = Raw::send(gate.http, head).await;
     assert_eq!(slow.reply().await.unwrap().status, 100);
-    until("the slot is free", async || {
-        gate.metric(IN_FLIGHT).await == 0.0
-    })
-    .await;
+    gate.metric_falls_to_zero(IN_FLIGHT).await;
     slow.write("x").await;
     assert_eq!(slow.reply().await.unwrap().status, 200);
 }

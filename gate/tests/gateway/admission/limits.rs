@@ -340,8 +340,5 @@ async fn a_request_that_cannot_meet_its_deadline_is_not_held() {
             assert_eq!(gate.get("/", &[]).await.status, 429);
         } => {}
     }
-    until("the place is free", async || {
-        gate.metric("weir_requests_waiting").await == 0.0
-    })
-    .await;
+    gate.metric_falls_to_zero("weir_requests_waiting").await;
 }

@@ -116,7 +116,7 @@ async fn the_counts_of_a_gate_that_is_cut_off_reach_the_others_through_the_nodes
     );
     fleet.nodes[host].kill();
     let apart = &fleet.gates[host];
-    apart.metric_reaches("weir_gate_has_lease", 0.0).await;
+    apart.metric_falls_to_zero("weir_gate_has_lease").await;
     assert_eq!(apart.page("/readyz").await.status, 503);
     fleet.nodes[host].restart();
     victim.send_replace(None);

@@ -105,6 +105,12 @@ impl<const HOSTS: usize> EchoFleet<HOSTS> {
             .await;
     }
 
+    /// Returns the host with the most partitions. A gate may have none: if it came last, or has reported no requests yet.
+    pub(super) fn largest_owner(&self) -> usize {
+        let owned = |host: &usize| self.sum_over([*host], "weir_partitions_owned");
+        (0..HOSTS).max_by_key(owned).unwrap()
+    }
+
     /// Returns the host that admits a request without asking another. No other client may send meanwhile.
     pub(super) async fn owner_of_only_key(&self) -> usize {
         let mut owner = 0;

@@ -54,13 +54,7 @@ async fn three_hosts_serve_envoys_from_one_set_of_limits_while_one_is_killed() {
         })
         .await;
     }
-    // If one gate reports its requests before the others, all partitions move to that one.
-    let (mut hosts, mut killed) = ((0..3_usize).cycle(), 0_usize);
-    until("a gate owns partitions", async || {
-        killed = hosts.next().unwrap();
-        fleet.gates[killed].metric("weir_partitions_owned").await > 0.0
-    })
-    .await;
+    let killed = fleet.largest_owner();
     let others = [(killed + 1) % 3, (killed + 2) % 3];
     fleet.nodes[killed].kill();
     fleet.stop(killed, Signal::SIGKILL).await;

@@ -24,7 +24,7 @@ async fn ask(gate: &Gate, users: Range<usize>) -> Vec<u16> {
 async fn lose_leases(fleet: &mut EchoFleet<3>) {
     fleet.nodes.iter_mut().for_each(|node| node.kill());
     for gate in &fleet.gates {
-        gate.metric_reaches("weir_gate_has_lease", 0.0).await;
+        gate.metric_falls_to_zero("weir_gate_has_lease").await;
     }
 }
 
@@ -70,11 +70,13 @@ async fn a_gate_whose_node_is_down_counts_with_the_new_owners_and_refuses_strict
     let strict = "[[limit]]\nname = 'strict'\nquota = '1M requests/month'\npromise = 'strict'\n\
                   only = { headers = { x-paid = ['yes'] } }\n";
     let mut fleet = EchoFleet::<3>::start(&format!("{SMALL_LIMITS}{strict}"), |gate| gate).await;
-    fleet.nodes[2].kill();
-    fleet.wait_until_shared_by(0..2);
-    let apart = &fleet.gates[2];
-    apart.metric_reaches("weir_gate_has_lease", 0.0).await;
-    assert_eq!(ask(&fleet.gates[0], 0..30).await, [200; 30]);
+    let host = fleet.largest_owner();
+    let others = [(host + 1) % 3, (host + 2) % 3];
+    fleet.nodes[host].kill();
+    let apart = &fleet.gates[host];
+    apart.metric_falls_to_zero("weir_gate_has_lease").await;
+    fleet.wait_until_shared_by(others);
+    assert_eq!(ask(&fleet.gates[others[0]], 0..30).await, [200; 30]);
     assert_eq!(ask(apart, 0..30).await, [200; 30]);
     for gate in &fleet.gates {
         assert_eq!(ask(gate, 0..30).await, [429; 30]);

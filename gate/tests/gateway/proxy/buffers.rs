@@ -40,13 +40,6 @@ async fn stalled_download(gate: SocketAddr, path: &str) -> Raw {
     raw
 }
 
-async fn empties(gate: &Gate) {
-    until("all bytes are given back", async || {
-        gate.metric(BUFFERED).await == 0.0
-    })
-    .await;
-}
-
 #[tokio::test]
 async fn stalled_downloads_give_way_and_a_client_that_reads_gets_every_byte() {
     let content = bytes::Bytes::from(vec![b'x'; LONG_BYTES]);
@@ -73,7 +66,7 @@ async fn stalled_downloads_give_way_and_a_client_that_reads_gets_every_byte() {
     assert!(gate.metric(BUFFERED).await <= 1.2e6);
     drop(stalled);
     assert_eq!(gate.get("/", &[]).await.body.len(), LONG_BYTES);
-    empties(&gate).await;
+    gate.metric_falls_to_zero(BUFFERED).await;
 }
 
 #[tokio::test]
@@ -93,7 +86,7 @@ async fn an_unused_connection_to_a_service_frees_its_buffers_and_stays_open() {
     for _ in 0..3 {
         let (_, reply) = tokio::join!(link.write(&response), client.reply());
         assert!(reply.unwrap().body == body);
-        empties(&gate).await;
+        gate.metric_falls_to_zero(BUFFERED).await;
         client.write(request).await;
         assert!(next_head(&mut link).await.starts_with("GET / "));
     }
@@ -110,7 +103,7 @@ async fn a_connection_that_its_service_has_closed_frees_its_buffers_before_it_ex
     let respond = async move { link.write(head + &"x".repeat(LONG_BYTES)).await };
     let (_, reply) = tokio::join!(respond, client.reply());
     assert_eq!(reply.unwrap().body.len(), LONG_BYTES);
-    empties(&gate).await;
+    gate.metric_falls_to_zero(BUFFERED).await;
 }
 
 #[tokio::test]
@@ -126,7 +119,7 @@ async fn an_upload_that_its_service_does_not_read_gives_way() {
         .write(frame(DATA, 0, 1, &[0; 16_000]).repeat(780))
         .await;
     assert_eq!(logged(&gate, "/").await["reason"], "evicted");
-    empties(&gate).await;
+    gate.metric_falls_to_zero(BUFFERED).await;
 }
 
 #[tokio::test]
@@ -154,7 +147,7 @@ async fn responses_of_a_service_with_http2_count_in_the_budget() {
             .await;
     }
     gate.metric_reaches(EVICTED, 5.0).await;
-    empties(&gate).await;
+    gate.metric_falls_to_zero(BUFFERED).await;
 }
 
 #[tokio::test]

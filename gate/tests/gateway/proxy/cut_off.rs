@@ -64,7 +64,10 @@ async fn a_reset_without_an_error_is_an_end_only_after_the_last_frame() {
         });
         assert_eq!(reply.is_ok(), flags == END_STREAM, "{reply:?}");
         let broken = format!("{CUT_OFF}{{reason=\"broken\"}}");
-        gate.metric_reaches(&broken, reply.is_err().into()).await;
+        if reply.is_err() {
+            gate.metric_reaches(&broken, 1.0).await;
+        }
+        assert_eq!(gate.metric(&broken).await, f64::from(reply.is_err()));
     }
 }
 

@@ -91,10 +91,7 @@ async fn twelve_requests_succeed_and_no_two_meet_at_one_of_three_endpoints() {
             };
             assert_eq!(backends.iter().filter(serves).count(), 1);
         }
-        until("all slots are free", async || {
-            gate.metric(IN_FLIGHT).await == 0.0
-        })
-        .await;
+        gate.metric_falls_to_zero(IN_FLIGHT).await;
     }
 }
 
@@ -165,10 +162,7 @@ async fn the_timeout_of_a_route_begins_with_the_slot() {
     link.write(OK).await;
     assert_eq!(status(&mut second).await, 200);
     assert_eq!(gate.get("/short", &[]).await.status, 504);
-    until("the slot is free", async || {
-        gate.metric(IN_FLIGHT).await == 0.0
-    })
-    .await;
+    gate.metric_falls_to_zero(IN_FLIGHT).await;
 }
 
 #[tokio::test]
@@ -238,10 +232,7 @@ async fn an_unreachable_endpoint_loses_no_request_and_no_slot() {
         replies.iter().all(|reply| reply.status == 200),
         "{replies:?}"
     );
-    until("all slots are free", async || {
-        gate.metric(IN_FLIGHT).await == 0.0
-    })
-    .await;
+    gate.metric_falls_to_zero(IN_FLIGHT).await;
 }
 
 #[tokio::test]

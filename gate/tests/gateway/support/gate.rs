@@ -224,10 +224,7 @@ impl Gate {
             ])
             .arg(format!("--attach={}", self.pids().last().unwrap()));
         let strace = Process::spawn(&mut command, &self.directory().join("strace.log"));
-        until("the disk stalls", async || {
-            self.metric("weir_state_writable").await == 0.0
-        })
-        .await;
+        self.metric_falls_to_zero("weir_state_writable").await;
         strace
     }
 
@@ -286,10 +283,17 @@ impl Gate {
             .sum()
     }
 
-    /// Waits until a metric has reached a value.
+    /// Waits until a metric has risen to at least a value.
     pub(crate) async fn metric_reaches(&self, selector: &str, value: f64) {
+        assert!(value > 0.0, "{selector} is always at least {value}");
         let what = format!("{selector} is {value}");
         until(&what, async || self.metric(selector).await >= value).await;
+    }
+
+    /// Waits until a gauge has fallen to zero.
+    pub(crate) async fn metric_falls_to_zero(&self, selector: &str) {
+        let what = format!("{selector} is 0");
+        until(&what, async || self.metric(selector).await == 0.0).await;
     }
 
     /// Returns the line that each process prints when it begins to serve.

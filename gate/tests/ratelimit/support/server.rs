@@ -152,8 +152,9 @@ impl Server {
         statistic(self.debug, name).await
     }
 
-    /// Waits until a metric has reached a value.
+    /// Waits until a metric has risen to at least a value.
     pub(crate) async fn metric_reaches(&self, name: &str, value: u64) {
+        assert!(value > 0, "{name} is always at least 0");
         let what = format!("{name} is {value}");
         until(&what, async || self.metric(name).await >= value).await;
     }
