@@ -35,9 +35,13 @@ fn saved(node: &Node, name: &str) -> String {
 
 /// Returns the identity that a host has saved, once it has one.
 fn identity(node: &Node) -> String {
-    let read = || serde_json::from_str::<serde_json::Value>(&saved(node, "fleet.json")).ok();
-    wait_until("the host has an identity", || read().is_some());
-    read().unwrap()["id"].to_string()
+    // A host that changes its fleet moves the file away, so a second reading may find none.
+    let mut fleet = None;
+    wait_until("the host has an identity", || {
+        fleet = serde_json::from_str::<serde_json::Value>(&saved(node, "fleet.json")).ok();
+        fleet.is_some()
+    });
+    fleet.unwrap()["id"].to_string()
 }
 
 /// Returns the keys and the bans of a node's fleet.
