@@ -91,39 +91,53 @@ limit = [
     )
 }
 
-#[tokio::test]
-async fn requests_in_turn_over_three_gates_always_find_the_only_slot() {
-    let backend = Backend::streaming(free_address(), respond).await;
-    let gates = Gate::start_all(Gate::several::<3>(&requests(&backend))).await;
-    // An owner grants no slots for a moment if a link was replaced during the start.
+/// Waits until the slots are free. A late owner keeps one for a moment, and so does one whose link was replaced
+/// during the start.
+async fn owners_admit(gates: &[Gate]) {
     until("the owners admit", async || {
         gates[0].get("/short", &[]).await.status == 200
     })
     .await;
+}
+
+#[tokio::test]
+async fn requests_in_turn_over_three_gates_always_find_the_only_slot() {
+    let backend = Backend::streaming(free_address(), respond).await;
+    let gates = Gate::start_all(Gate::several::<3>(&requests(&backend))).await;
     let mut clients = join_all(gates.iter().map(|gate| Client::http1(gate.http))).await;
     clients.extend(join_all(gates.iter().map(|gate| Client::http2(gate.http))).await);
     for (method, path, status) in ENDINGS {
-        for turn in 0..24 {
-            let content = if method == "POST" { "ab" } else { "" };
-            // Both directions occur, so that each gate follows each other one.
-            for index in [turn % 6, (turn + 1 + turn / 6 % 2) % 6] {
-                let sent = request(method, path, &[], content);
-                let reply = clients[index].send(sent).await;
-                let is_right = reply.status == status && !reply.body.contains("\"address\"");
-                assert!(
-                    is_right || Gate::decided_without_owner(&gates).await > 0.0,
-                    "{method} {path} on client {index}: {reply:?}"
-                );
+        let content = if method == "POST" { "ab" } else { "" };
+        let wrong = Gate::decided_by_owners(&gates, async |_| {
+            owners_admit(&gates).await;
+            let mut wrong = Vec::new();
+            for turn in 0..24 {
+                // Both directions occur, so that each gate follows each other one.
+                for index in [turn % 6, (turn + 1 + turn / 6 % 2) % 6] {
+                    let sent = request(method, path, &[], content);
+                    let reply = clients[index].send(sent).await;
+                    if reply.status != status || reply.body.contains("\"address\"") {
+                        wrong.push((index, reply));
+                    }
+                }
             }
-        }
+            wrong
+        })
+        .await;
+        assert!(wrong.is_empty(), "{method} {path}, by client: {wrong:?}");
     }
     let upgrade =
         "GET /socket HTTP/1.1\r\nhost: a\r\nconnection: upgrade\r\nupgrade: websocket\r\n\r\n";
-    for gate in gates.iter().cycle().take(24) {
-        let response = Raw::send(gate.http, upgrade).await.rest().await;
-        assert!(
-            response.starts_with("HTTP/1.1 101") || Gate::decided_without_owner(&gates).await > 0.0,
-            "{response}"
-        );
+    let responses = Gate::decided_by_owners(&gates, async |_| {
+        owners_admit(&gates).await;
+        let mut responses = Vec::new();
+        for gate in gates.iter().cycle().take(24) {
+            responses.push(Raw::send(gate.http, upgrade).await.rest().await);
+        }
+        responses
+    })
+    .await;
+    for response in responses {
+        assert!(response.starts_with("HTTP/1.1 101"), "{response}");
     }
 }

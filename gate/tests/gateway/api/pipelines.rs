@@ -59,20 +59,28 @@ fn random_command(random: &mut Rng, seed: u64) -> String {
 
 #[tokio::test]
 async fn a_pipeline_gets_the_verdicts_of_single_calls() {
+    const ROUNDS: u64 = 60;
     let (gates, alone) = tokio::join!(three_gates(SHARED_LIMITS), start(SHARED_LIMITS));
     let mut reference = Redis::to(&alone).await;
-    for (seed, gate) in (0..60).zip(gates.iter().cycle()) {
-        let mut random = Rng::with_seed(seed);
+    for (round, gate) in (0..ROUNDS).zip(gates.iter().cycle()) {
         let mut redis = Redis::to(gate).await;
-        for _ in 0..2 {
-            let length = random.usize(2..40);
-            let commands = Vec::from_iter((0..length).map(|_| random_command(&mut random, seed)));
-            let found = reasons(&mut redis, &commands).await;
+        let pipelines = Gate::decided_by_owners(&gates, async |trial| {
+            let seed = trial * ROUNDS + round;
+            let mut random = Rng::with_seed(seed);
+            let mut pipelines = Vec::new();
+            for _ in 0..2 {
+                let length = random.usize(2..40);
+                let commands =
+                    Vec::from_iter((0..length).map(|_| random_command(&mut random, seed)));
+                let found = reasons(&mut redis, &commands).await;
+                pipelines.push((seed, commands, found));
+            }
+            pipelines
+        })
+        .await;
+        for (seed, commands, found) in pipelines {
             let expected = reasons(&mut reference, &commands).await;
-            assert!(
-                found == expected || Gate::decided_without_owner(&gates).await > 0.0,
-                "seed {seed}: {commands:#?} got {found:?}, expected {expected:?}"
-            );
+            assert_eq!(found, expected, "seed {seed}: {commands:#?}");
         }
     }
 }
@@ -89,19 +97,21 @@ async fn refused_calls_cost_a_later_one_no_slot_no_minimum_and_no_block() {
         let gates = three_gates(&file(&[ONCE_EACH, ("shared", shared)])).await;
         let mut redis = Redis::to(&gates[0]).await;
         for round in 0..12 {
-            let take = |to, topic| {
-                format!("WEIR.TAKE send hold 1h customer c to {round}-{to} topic {round}-{topic}")
-            };
-            let first = Vec::from_iter((1..=8).map(|to| take(to, to)));
-            let mut found = reasons(&mut redis, &first).await;
-            let again = Vec::from_iter((1..=9).map(|to| take(to, 0)));
-            found.extend(reasons(&mut redis, &again).await);
-            found.extend(reasons(&mut redis, &[take(10, 0)]).await);
-            assert!(
-                found == [&[""; 8][..], &["over_limit"; 8], &[""; 2]].concat()
-                    || Gate::decided_without_owner(&gates).await > 0.0,
-                "{shared}: {found:?}"
-            );
+            let found = Gate::decided_by_owners(&gates, async |trial| {
+                let keys = format!("{round}-{trial}");
+                let take = |to, topic| {
+                    format!("WEIR.TAKE send hold 1h customer c to {keys}-{to} topic {keys}-{topic}")
+                };
+                let first = Vec::from_iter((1..=8).map(|to| take(to, to)));
+                let mut found = reasons(&mut redis, &first).await;
+                let again = Vec::from_iter((1..=9).map(|to| take(to, 0)));
+                found.extend(reasons(&mut redis, &again).await);
+                found.extend(reasons(&mut redis, &[take(10, 0)]).await);
+                found
+            })
+            .await;
+            let expected = [&[""; 8][..], &["over_limit"; 8], &[""; 2]].concat();
+            assert_eq!(found, expected, "{shared}");
         }
     });
     join_all(trials).await;
@@ -112,25 +122,29 @@ async fn the_slot_of_a_settled_cancelled_or_refused_call_is_free_at_every_gate()
     let slot = ("slot", "per = 'topic'; concurrent = '1 requests'");
     let gates = three_gates(&file(&[ONCE_EACH, slot])).await;
     let mut clients = join_all(gates.iter().map(Redis::to)).await;
-    let mut refusals = Vec::new();
-    for turn in 0..180 {
-        let take = format!("WEIR.TAKE send hold 1h to {turn} topic {}", turn / 20);
-        let reply = clients[turn % 3].call(&take).await;
-        if reply[0] != 1 {
-            refusals.push(reply);
-            continue;
-        }
-        let verb = if turn % 2 == 0 { "CANCEL" } else { "SETTLE" };
-        let end = format!("WEIR.{verb} {}", reply[5].as_str().unwrap());
-        clients[turn % 3].expect(&[(&end, "allowed -1")]).await;
-        if verb == "SETTLE" {
-            // This call takes the slot too, before the other limit refuses it.
-            let again = clients[(turn + 2) % 3].call(&take).await;
-            refusals.extend((again[3] != "to").then_some(again));
-        }
+    for topic in 0..9 {
+        let refusals = Gate::decided_by_owners(&gates, async |trial| {
+            let topic = format!("{topic}-{trial}");
+            let mut refusals = Vec::new();
+            for turn in 0..20 {
+                let take = format!("WEIR.TAKE send hold 1h to {topic}-{turn} topic {topic}");
+                let reply = clients[turn % 3].call(&take).await;
+                if reply[0] != 1 {
+                    refusals.push(reply);
+                    continue;
+                }
+                let verb = if turn % 2 == 0 { "CANCEL" } else { "SETTLE" };
+                let end = format!("WEIR.{verb} {}", reply[5].as_str().unwrap());
+                clients[turn % 3].expect(&[(&end, "allowed -1")]).await;
+                if verb == "SETTLE" {
+                    // This call takes the slot too, before the other limit refuses it.
+                    let again = clients[(turn + 2) % 3].call(&take).await;
+                    refusals.extend((again[3] != "to").then_some(again));
+                }
+            }
+            refusals
+        })
+        .await;
+        assert!(refusals.is_empty(), "{refusals:?}");
     }
-    assert!(
-        refusals.is_empty() || Gate::decided_without_owner(&gates).await > 0.0,
-        "{refusals:?}"
-    );
 }

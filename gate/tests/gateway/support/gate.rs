@@ -50,7 +50,7 @@ impl Gate {
         };
         let file = gate.write("edge.toml", requests);
         gate.set_text("requests", file.display())
-            // A busy machine must not look like a lost owner.
+            // A busy machine must not look like a lost owner. An elastic request still waits only 250 ms.
             .with("WEIR_PEERS_TIMEOUT", "10s")
     }
 
@@ -84,6 +84,24 @@ impl Gate {
             sum += gate.metric("weir_decisions_without_owner_total").await;
         }
         sum
+    }
+
+    /// Returns the result of the first trial in which the owners have decided every request, since only their
+    /// decisions are exact. Each trial gets its number, to choose new keys.
+    pub(crate) async fn decided_by_owners<T>(
+        gates: &[Self],
+        mut trial: impl AsyncFnMut(u64) -> T,
+    ) -> T {
+        let mut number = 0;
+        let mut result = None;
+        until("no owner is late during a trial", async || {
+            let before = Self::decided_without_owner(gates).await;
+            result = Some(trial(number).await);
+            number += 1;
+            Self::decided_without_owner(gates).await == before
+        })
+        .await;
+        result.unwrap()
     }
 
     /// Sets a key of the gate file to a TOML value: `set("http.redirect", true)`.
@@ -271,6 +289,10 @@ impl Gate {
     /// Returns the sum of the series with a name and, if any follow in braces, these labels:
     /// `weir_requests_total{route="all"}`.
     pub(crate) async fn metric(&self, selector: &str) -> f64 {
+        self.samples(selector).await.iter().sum()
+    }
+
+    async fn samples(&self, selector: &str) -> Vec<f64> {
         let parts = |series: &str| -> Vec<String> {
             let parts = series.trim_end_matches('}').split(['{', ',']);
             parts.map(str::to_owned).collect()
@@ -279,8 +301,8 @@ impl Gate {
         let samples = page.lines().filter_map(|line| line.rsplit_once(' '));
         samples
             .filter(|(series, _)| wanted.iter().all(|part| parts(series).contains(part)))
-            .map(|(_, value)| value.parse::<f64>().unwrap())
-            .sum()
+            .map(|(_, value)| value.parse().unwrap())
+            .collect()
     }
 
     /// Waits until a metric has risen to at least a value.
@@ -290,10 +312,14 @@ impl Gate {
         until(&what, async || self.metric(selector).await >= value).await;
     }
 
-    /// Waits until a gauge has fallen to zero.
+    /// Waits until a gauge, which must exist, has fallen to zero.
     pub(crate) async fn metric_falls_to_zero(&self, selector: &str) {
-        let what = format!("{selector} is 0");
-        until(&what, async || self.metric(selector).await == 0.0).await;
+        until(&format!("{selector} is 0"), async || {
+            let samples = self.samples(selector).await;
+            assert!(!samples.is_empty(), "the gate has no {selector}");
+            samples.iter().all(|value| *value == 0.0)
+        })
+        .await;
     }
 
     /// Returns the line that each process prints when it begins to serve.
