@@ -208,7 +208,7 @@ async fn the_client_connects_again_and_keeps_its_limits() {
         .with("CONFIG_GRPC_XDS_NODE_METADATA", "zone=a,k=x=y")
         .with(
             "CONFIG_GRPC_XDS_CLIENT_ADDITIONAL_HEADERS",
-            "Authorization:Bearer t,k:v",
+            "Authorization:Bearer t,k:Zoë",
         );
     let server = server.start().await;
     let error = server.ask(request("tenant=a")).await.unwrap_err();
@@ -218,6 +218,8 @@ async fn the_client_connects_again_and_keeps_its_limits() {
     let mut subscribers = control_plane(address).await;
     let (mut stream, first) = accept(&mut subscribers).await;
     assert_eq!(stream.headers.get("authorization").unwrap(), "Bearer t");
+    let beyond_ascii = stream.headers.get("k").unwrap();
+    assert_eq!(beyond_ascii.as_encoded_bytes(), "Zoë".as_bytes());
     assert_eq!(
         first.node.unwrap().metadata.unwrap().fields["k"],
         "x=y".into()
