@@ -29,8 +29,11 @@ fn start(host: &Host, management: &str, tables: &str) -> Daemon {
     daemon
 }
 
+/// Returns true if all of five packets pass, and false if none does.
 fn passes(host: &Host, source: &str, port: u16) -> bool {
-    host.flood_between(&format!("{source}:0"), port, 5) == 5
+    let passed = host.flood_between(&format!("{source}:0"), port, 5);
+    assert!(matches!(passed, 0 | 5), "{passed} of 5 to port {port}");
+    passed == 5
 }
 
 #[test]
@@ -73,7 +76,9 @@ fn members_and_servers_keep_the_ports_of_the_fleet_also_after_a_reboot() {
     );
     let daemon = start(&host, "", &tables);
     apply(&host.path(""), LIMITS);
-    wait_until("the limits apply", || !passes(&host, &member, 7946));
+    wait_until("the limits apply", || {
+        host.flood_between(&format!("{member}:0"), 7946, 5) == 0
+    });
 
     let directory = host.path("member");
     let text = format!(
