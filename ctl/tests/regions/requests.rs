@@ -329,6 +329,10 @@ fn a_gate_whose_node_misses_the_joining_and_a_change_keeps_to_the_portion() {
     wait_until("the other gate counts all keys", || {
         healthy.metric("weir_partitions_owned") == 256
     });
+    // Its own portion is still 60, so only the new owner refuses this cost.
+    wait_until("it asks the other gate for all keys", || {
+        (0..30).all(|_| take("elastic", 11)["reason"] == "over_limit")
+    });
     wait_until("the other gate serves it", || {
         take("elastic", 10)["allowed"] == true
     });

@@ -61,7 +61,7 @@ async fn an_elastic_block_survives_the_kill_of_the_only_gate() {
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_counters_of_a_strict_limit_block_no_key() {
     let mut fleet =
-        EchoFleet::<1>::start(&format!("{BLOCKING}promise = 'strict'"), |gate| gate).await;
+        EchoFleet::<1>::start_with_long_lease(&format!("{BLOCKING}promise = 'strict'")).await;
     fleet.stop(0, Signal::SIGKILL).await;
     let mut empty = gate_beside(&fleet.nodes[0]);
     empty.spawn();

@@ -4,7 +4,7 @@ use std::ops::{Deref, DerefMut};
 
 use nix::sys::signal::Signal;
 use serde_json::Value;
-use weir_testkit::{Fleet, FleetGate as _, Node, PARTITIONS, Ran};
+use weir_testkit::{Fleet, FleetGate as _, Node, PARTITIONS, Ran, wait_until};
 
 use crate::gateway::support::{Backend, Gate, free_address, until};
 
@@ -107,8 +107,13 @@ impl<const HOSTS: usize> EchoFleet<HOSTS> {
 
     /// Returns the host with the most partitions. A gate may have none: if it came last, or has reported no requests yet.
     pub(super) fn largest_owner(&self) -> usize {
-        let owned = |host: &usize| self.sum_over([*host], "weir_partitions_owned");
-        (0..HOSTS).max_by_key(owned).unwrap()
+        let mut largest = (0, 0);
+        wait_until("a gate owns partitions", || {
+            let owned = |host| (self.sum_over([host], "weir_partitions_owned"), host);
+            largest = (0..HOSTS).map(owned).max().unwrap();
+            largest.0 > 0
+        });
+        largest.1
     }
 
     /// Returns the host that admits a request without asking another. No other client may send meanwhile.

@@ -5,7 +5,7 @@ use std::{ops::Range, time::Duration};
 use nix::sys::signal::Signal;
 
 use super::{hosts::EchoFleet, traffic::Traffic};
-use crate::gateway::support::{Gate, until};
+use crate::gateway::support::Gate;
 
 const SMALL_LIMITS: &str = "\
     [[limit]]\nname = 'quota'\nper = 'header:x-user'\nquota = '2 requests/month'\n\
@@ -38,16 +38,17 @@ async fn small_limits_stay_exact_without_a_leader_and_a_restarted_gate_serves() 
     assert_eq!(ask(&fleet.gates[1], 20..40).await, [200; 20]);
     assert_eq!(ask(&fleet.gates[0], 20..40).await, [429; 20]);
 
-    // The owner of some keys is gone now. Their share is one request, and a refusal by it is no 429.
-    let mut owner = 0;
-    until("a gate decides a new key by itself", async || {
-        owner = (owner + 1) % 3;
-        let asked = async || fleet.gates[owner].metric("weir_peer_requests_total").await;
+    // The gate that asks the others least owns the most keys.
+    let mut requests = Vec::new();
+    for (gate, first_user) in fleet.gates.iter().zip([1_000, 1_100, 1_200]) {
+        let asked = async || gate.metric("weir_peer_requests_total").await;
         let before = asked().await;
-        ask(&fleet.gates[owner], 100..200).await;
-        asked().await - before < 300.0
-    })
-    .await;
+        ask(gate, first_user..first_user + 100).await;
+        requests.push((asked().await - before) as u64);
+    }
+    let owner = (0..3).min_by_key(|&host| requests[host]).unwrap();
+
+    // The share of its keys is one request while it is gone, and a refusal by that is no 429.
     fleet.stop(owner, Signal::SIGTERM).await;
     fleet.start_again(owner);
     let (restarted, other) = (&fleet.gates[owner], &fleet.gates[(owner + 1) % 3]);
