@@ -22,7 +22,8 @@ use tonic::transport::server::Connected;
 use tracing::{debug, warn};
 
 use crate::{
-    Identity, Security, credentials::ALPN_REGION, explain, refusal_log::Refusals, subject,
+    Credentials, Identity, Security, credentials::ALPN_REGION, explain, refusal_log::Refusals,
+    subject,
 };
 
 /// Maximum number of open connections. New ones beyond it wait unaccepted, and clients retry.
@@ -38,6 +39,9 @@ pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 const READY_CAPACITY: usize = 64;
 /// The pause after a failed accept, usually because file descriptors are used up.
 const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// The first byte of a handshake of TLS. HTTP/2 in plain text begins with `PRI`.
+const HANDSHAKE_RECORD: u8 = 22;
 
 /// Limits for connections.
 #[derive(Clone, Copy, Debug)]
@@ -154,7 +158,7 @@ impl Acceptor {
     }
 
     async fn handshake(&self, stream: TcpStream, address: SocketAddr, slot: OwnedSemaphorePermit) {
-        let Security::Tls(credentials) = &self.security else {
+        let Some(credentials) = self.security.credentials().cloned() else {
             return self
                 .accept_anonymous(Transport::Plain(stream), address, slot)
                 .await;
@@ -164,26 +168,38 @@ impl Acceptor {
             debug!(%address, "closed: too many connections of this address are in the handshake");
             return;
         };
-        let acceptor = credentials.acceptor();
-        let has_identities = credentials.has_identities();
-        let is_gate = credentials.identity().gate.is_some();
         let this = self.clone();
         tokio::spawn(async move {
             let _permit = permit;
-            let handshake = timeout(this.bounds.handshake, acceptor.accept(stream));
+            let handshake = timeout(this.bounds.handshake, this.transport(stream, &credentials));
             match handshake.await {
-                Ok(Ok(stream)) if has_identities => {
-                    this.accept_authenticated(stream, address, slot, is_gate)
+                Ok(Ok(Transport::Tls(stream))) if credentials.has_identities() => {
+                    let is_gate = credentials.identity().gate.is_some();
+                    this.accept_authenticated(*stream, address, slot, is_gate)
                         .await
                 }
-                Ok(Ok(stream)) => {
-                    let stream = Transport::Tls(Box::new(stream));
-                    this.accept_anonymous(stream, address, slot).await;
-                }
-                Ok(Err(error)) => this.log_refusal(address, &error),
+                Ok(Ok(stream)) => this.accept_anonymous(stream, address, slot).await,
+                Ok(Err(error)) => this.log_refusal(address, &credentials.explained(error)),
                 Err(_) => debug!(%address, "closed: no certificate within the handshake timeout"),
             }
         });
+    }
+
+    /// Makes the handshake, unless TLS is optional and the client begins in plain text.
+    async fn transport(
+        &self,
+        stream: TcpStream,
+        credentials: &Credentials,
+    ) -> io::Result<Transport> {
+        if !self.security.is_authenticated() {
+            let mut first = [0];
+            stream.peek(&mut first).await?;
+            if first != [HANDSHAKE_RECORD] {
+                return Ok(Transport::Plain(stream));
+            }
+        }
+        let stream = credentials.acceptor().accept(stream).await?;
+        Ok(Transport::Tls(Box::new(stream)))
     }
 
     /// Logs the reason of a refusal. Warnings are limited, so that a persistent client cannot fill

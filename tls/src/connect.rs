@@ -9,10 +9,11 @@ use tokio::{
     net::TcpStream,
 };
 use tokio_rustls::client::TlsStream;
+use tokio_util::either::Either;
 use tonic::transport::{Channel, Endpoint, Error, Uri};
 use tower::service_fn;
 
-use crate::{Credentials, Expected, Security, dial};
+use crate::{Credentials, Expected, Security, dial, refusal::is_plain_text};
 
 /// Connects to an endpoint. Its form is `http://host:port`, with and without TLS.
 ///
@@ -24,24 +25,50 @@ pub async fn connect(
     security: &Security,
     expected: Expected,
 ) -> Result<Channel, Error> {
-    match security {
-        Security::Plain => endpoint.connect().await,
-        Security::Tls(credentials) => {
-            let credentials = credentials.clone();
-            let connector = service_fn(move |uri: Uri| {
-                let credentials = credentials.clone();
-                async move {
-                    secured(&uri, &credentials, expected)
-                        .await
-                        .map(TokioIo::new)
-                }
-            });
-            endpoint.connect_with_connector(connector).await
-        }
+    if security.credentials().is_none() {
+        return endpoint.connect().await;
     }
+    let uri = endpoint.uri().clone();
+    connect_through(move || dial_uri(uri.clone()), endpoint, security, expected).await
 }
 
-/// Like [`connect`], over a stream that is open already. The channel fails for good when the stream ends.
+/// Like [`connect`], over streams that `open` returns. If TLS is optional and the peer does not speak it, a second
+/// stream carries plain text.
+///
+/// # Errors
+///
+/// If the peer is unreachable, or is not the `expected` one.
+pub async fn connect_through<S, F>(
+    open: impl Fn() -> F + Clone + Send + 'static,
+    endpoint: &Endpoint,
+    security: &Security,
+    expected: Expected,
+) -> Result<Channel, Error>
+where
+    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    F: Future<Output = io::Result<S>> + Send + 'static,
+{
+    let security = security.clone();
+    let connector = service_fn(move |_| {
+        let open = open.clone();
+        let security = security.clone();
+        async move {
+            if let Some(credentials) = security.credentials() {
+                let stream = open();
+                match handshake(stream.await?, credentials, expected).await {
+                    Err(error) if !security.is_authenticated() && is_plain_text(&error) => {}
+                    secured => return Ok(TokioIo::new(Either::Left(secured?))),
+                }
+            }
+            let stream = open();
+            io::Result::Ok(TokioIo::new(Either::Right(stream.await?)))
+        }
+    });
+    endpoint.connect_with_connector(connector).await
+}
+
+/// Like [`connect`], over a stream that is open already. It never falls back to plain text, and the channel fails for
+/// good when the stream ends.
 ///
 /// # Errors
 ///
@@ -58,12 +85,12 @@ pub async fn connect_over(
             .take()
             .ok_or(io::Error::from(io::ErrorKind::NotConnected))
     };
-    match security.clone() {
-        Security::Plain => {
+    match security.credentials().cloned() {
+        None => {
             let connector = service_fn(move |_| ready(take().map(TokioIo::new)));
             endpoint.connect_with_connector(connector).await
         }
-        Security::Tls(credentials) => {
+        Some(credentials) => {
             let connector = service_fn(move |_| {
                 let (stream, credentials) = (take(), credentials.clone());
                 async move {
@@ -86,26 +113,21 @@ pub async fn connect_over(
 ///
 /// If the stream ends, or either side refuses the other's certificate.
 pub async fn probe(stream: TcpStream, security: &Security, expected: Expected) -> io::Result<()> {
-    if let Security::Tls(credentials) = security {
-        handshake(stream, credentials, expected)
-            .await?
-            .read_u8()
-            .await?;
+    if let Some(credentials) = security.credentials() {
+        let mut stream = handshake(stream, credentials, expected).await?;
+        let first = stream.read_u8().await;
+        first.map_err(|error| credentials.explained(error))?;
     }
     Ok(())
 }
 
-async fn secured(
-    uri: &Uri,
-    credentials: &Credentials,
-    expected: Expected,
-) -> io::Result<TlsStream<TcpStream>> {
+async fn dial_uri(uri: Uri) -> io::Result<TcpStream> {
     let (host, port) = uri
         .host()
         .zip(uri.port_u16())
         .ok_or(io::ErrorKind::InvalidInput)?;
     let host = host.trim_matches(['[', ']']);
-    handshake(dial(host, port).await?, credentials, expected).await
+    Ok(dial(host, port).await?)
 }
 
 async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
@@ -116,5 +138,84 @@ async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
     let connector = credentials.connector(expected).map_err(io::Error::other)?;
     // Unused: the peer is verified by the node in its certificate.
     let name = ServerName::try_from("weir").map_err(io::Error::other)?;
-    connector.connect(name, stream).await
+    let secured = connector.connect(name, stream).await;
+    secured.map_err(|error| credentials.explained(error))
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::{io::AsyncWriteExt as _, net::TcpListener};
+    use tokio_stream::StreamExt as _;
+    use weir_model::NodeId;
+
+    use super::*;
+    use crate::{Bounds, FleetSecret, accept, explain, issue::Subject};
+
+    /// The first frame of a server of HTTP/2.
+    const SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
+
+    /// Returns a node whose secret file has one line for each letter.
+    fn node(letters: &str) -> Credentials {
+        let line = |letter: char| letter.to_string().repeat(32) + "\n";
+        let text: String = letters.chars().map(line).collect();
+        let secret = FleetSecret::parse(text.as_bytes()).unwrap();
+        Credentials::derive(&secret, Subject::Node(NodeId::from_u128(1)), "node").unwrap()
+    }
+
+    /// Starts a server, and returns its address and a task that tells if the first client that speaks HTTP/2 has
+    /// shown a certificate.
+    async fn server(security: Security) -> (Uri, tokio::task::JoinHandle<bool>) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let uri = format!("http://{}", listener.local_addr().unwrap());
+        let mut connections = accept(listener, security, Bounds::default());
+        let task = tokio::spawn(async move {
+            loop {
+                let mut connection = connections.next().await.unwrap().unwrap();
+                connection.write_all(&SETTINGS).await.unwrap();
+                if connection.read_u8().await.is_ok_and(|first| first == b'P') {
+                    return connection.peer().identity.is_some();
+                }
+            }
+        });
+        (uri.parse().unwrap(), task)
+    }
+
+    #[tokio::test]
+    async fn hosts_in_neighbouring_rounds_connect() {
+        use Security::{Optional, Plain, Tls};
+        for (one, other, has_certificates) in [
+            (Plain, Optional(node("a")), false),
+            (Optional(node("a")), Optional(node("a")), true),
+            (Optional(node("a")), Tls(node("a")), true),
+            (Tls(node("a")), Tls(node("ab")), true),
+            (Tls(node("ab")), Tls(node("ba")), true),
+            (Tls(node("ba")), Tls(node("b")), true),
+        ] {
+            for (near, far) in [(&one, &other), (&other, &one)] {
+                let (uri, task) = server(far.clone()).await;
+                let _channel = connect(&uri.into(), near, Expected::AnyNode).await.unwrap();
+                assert_eq!(task.await.unwrap(), has_certificates, "{near:?} {far:?}");
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn another_secret_is_refused_also_if_tls_is_optional() {
+        use Security::{Optional, Plain, Tls};
+        for (near, far, reason) in [
+            (Tls(node("a")), Tls(node("b")), "secret differs"),
+            (Optional(node("a")), Optional(node("b")), "secret differs"),
+            (Tls(node("a")), Plain, "TLS"),
+        ] {
+            let (uri, _task) = server(far).await;
+            let refused = connect(&uri.into(), &near, Expected::AnyNode).await;
+            let refused = explain(&refused.unwrap_err());
+            assert!(refused.contains(reason), "{refused}");
+        }
+        // The client trusts the server, which does not trust the client.
+        let (uri, _task) = server(Tls(node("a"))).await;
+        let stream = dial_uri(uri).await.unwrap();
+        let refused = probe(stream, &Tls(node("ba")), Expected::AnyNode).await;
+        assert!(explain(&refused.unwrap_err()).contains("secret differs"));
+    }
 }

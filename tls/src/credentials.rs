@@ -1,7 +1,7 @@
-//! Certificates and keys from files that may be rotated.
+//! The certificate and key of this process: from files that may be rotated, or derived from a secret.
 
 use std::{
-    fmt, fs,
+    fmt, fs, io,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     sync::Arc,
@@ -19,11 +19,13 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tracing::warn;
 
 use crate::{
-    WatchedFiles,
+    DerivedCertificate, FleetSecret, WatchedFiles,
     error::TlsError,
     explain,
     identity::{Expected, Identity},
+    issue::Subject,
     pem::{certificates, key},
+    refusal::name_other_secret,
     verify::NodeVerifier,
 };
 
@@ -51,8 +53,12 @@ pub struct TlsFiles {
 /// The trusted authority and this process's own certificate. Clones share reloaded files. Keys are
 /// never printed.
 #[derive(Clone)]
-pub struct Credentials {
-    shared: Arc<Shared>,
+pub struct Credentials(Source);
+
+#[derive(Clone)]
+enum Source {
+    Files(Arc<Shared>),
+    Secret(Arc<Loaded>),
 }
 
 struct Shared {
@@ -93,6 +99,27 @@ impl Credentials {
         Self::watch(files, false)
     }
 
+    /// Issues a certificate in memory. `name` is for display.
+    ///
+    /// # Errors
+    ///
+    /// If the system has no random numbers.
+    pub fn derive(secret: &FleetSecret, subject: Subject, name: &str) -> Result<Self, TlsError> {
+        let issued = secret.issue(subject, name);
+        Self::of_derived(issued.map_err(|error| TlsError::Derived(error.to_string()))?)
+    }
+
+    /// Uses a certificate that a holder of the secret has issued.
+    ///
+    /// # Errors
+    ///
+    /// If one of its parts is malformed.
+    pub fn of_derived(issued: DerivedCertificate) -> Result<Self, TlsError> {
+        let loaded = Loaded::of_derived(issued);
+        let loaded = loaded.map_err(|error| TlsError::Derived(error.to_string()))?;
+        Ok(Self(Source::Secret(Arc::new(loaded))))
+    }
+
     fn watch(files: TlsFiles, has_identities: bool) -> Result<Self, TlsError> {
         let all = [
             files.ca.as_ref(),
@@ -122,14 +149,15 @@ impl Credentials {
             files,
             has_identities,
         });
-        Ok(Self { shared })
+        Ok(Self(Source::Files(shared)))
     }
 
-    /// Adds the certificates to [`certificate_ends`](crate::certificate_ends), under this use.
+    /// Adds the certificates to [`certificate_ends`](crate::certificate_ends), under this use. Derived ones never end.
     #[must_use]
     pub fn announced_as(self, name: &'static str) -> Self {
-        let source = self.clone();
-        crate::ends::announce(name, move || source.shared.loaded.ends());
+        if let Source::Files(shared) = self.0.clone() {
+            crate::ends::announce(name, move || shared.loaded.ends());
+        }
         self
     }
 
@@ -143,7 +171,10 @@ impl Credentials {
     /// rotation.
     #[must_use]
     pub fn unreadable(&self) -> Vec<&Path> {
-        self.shared.loaded.unreadable()
+        match &self.0 {
+            Source::Files(shared) => shared.loaded.unreadable(),
+            Source::Secret(_) => Vec::new(),
+        }
     }
 
     /// Checks that other hosts accept this certificate, on outgoing and incoming connections.
@@ -152,11 +183,14 @@ impl Credentials {
     ///
     /// The reason why they would not, and the change that helps.
     pub fn check_own(&self) -> Result<(), String> {
+        self.check_own_at(UnixTime::now())
+    }
+
+    pub(crate) fn check_own_at(&self, now: UnixTime) -> Result<(), String> {
         let loaded = self.current();
         let Some((own, between)) = loaded.chain.split_first() else {
             return Ok(());
         };
-        let now = UnixTime::now();
         let refused = |error: rustls::Error| explain(&error);
         let clients = WebPkiClientVerifier::builder_with_provider(
             loaded.roots.clone(),
@@ -178,7 +212,18 @@ impl Credentials {
 
     /// Returns true if peers must have a certificate that names an identity of Weir.
     pub(crate) fn has_identities(&self) -> bool {
-        self.shared.has_identities
+        match &self.0 {
+            Source::Files(shared) => shared.has_identities,
+            Source::Secret(_) => true,
+        }
+    }
+
+    /// Returns the error of a handshake, in terms of the secret if this certificate is derived from one.
+    pub(crate) fn explained(&self, error: io::Error) -> io::Error {
+        match &self.0 {
+            Source::Files(_) => error,
+            Source::Secret(_) => name_other_secret(error),
+        }
     }
 
     pub(crate) fn acceptor(&self) -> TlsAcceptor {
@@ -191,21 +236,25 @@ impl Credentials {
 
     /// Returns the content of the files.
     pub(crate) fn current(&self) -> Arc<Loaded> {
-        self.shared.loaded.current()
+        match &self.0 {
+            Source::Files(shared) => shared.loaded.current(),
+            Source::Secret(loaded) => loaded.clone(),
+        }
     }
 }
 
 impl fmt::Debug for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Credentials")
-            .field("files", &self.shared.files)
-            .finish_non_exhaustive()
+        let mut fields = f.debug_struct("Credentials");
+        if let Source::Files(shared) = &self.0 {
+            fields.field("files", &shared.files);
+        }
+        fields.finish_non_exhaustive()
     }
 }
 
 impl Loaded {
     fn read(files: &TlsFiles, has_identities: bool) -> Result<Self, TlsError> {
-        let provider = Arc::new(aws_lc_rs::default_provider());
         let mut roots = RootCertStore::empty();
         let authority = |reason: String| TlsError::Authority {
             path: files.ca.clone().unwrap_or_default(),
@@ -217,7 +266,6 @@ impl Loaded {
                 added.map_err(|error| authority(error.to_string()))?;
             }
         }
-        let roots = Arc::new(roots);
         let chain = certificates(&files.certificate)?;
         let first = chain.first().ok_or_else(|| TlsError::Missing {
             path: files.certificate.clone(),
@@ -237,24 +285,46 @@ impl Loaded {
             key: files.key.clone(),
             source,
         };
+        Self::new(roots, chain, key, identity).map_err(mismatch)
+    }
+
+    fn of_derived(issued: DerivedCertificate) -> Result<Self, Box<dyn std::error::Error>> {
+        let mut roots = RootCertStore::empty();
+        for authority in issued.authorities {
+            roots.add(authority.into())?;
+        }
+        if roots.is_empty() {
+            return Err("it has no authority".into());
+        }
+        let chain: Vec<CertificateDer<'_>> = issued.chain.into_iter().map(Into::into).collect();
+        let identity = Identity::of(chain.first().ok_or("it is empty")?)?;
+        Ok(Self::new(roots, chain, issued.key.try_into()?, identity)?)
+    }
+
+    /// Without `roots`, clients need no certificate.
+    fn new(
+        roots: RootCertStore,
+        chain: Vec<CertificateDer<'static>>,
+        key: PrivateKeyDer<'static>,
+        identity: Identity,
+    ) -> Result<Self, rustls::Error> {
+        let provider = Arc::new(aws_lc_rs::default_provider());
+        let roots = Arc::new(roots);
         let builder = ServerConfig::builder_with_provider(provider.clone())
-            .with_protocol_versions(&[&TLS13])
-            .map_err(mismatch)?;
-        let (builder, alpn) = if files.ca.is_some() {
+            .with_protocol_versions(&[&TLS13])?;
+        let (builder, alpn) = if roots.is_empty() {
+            (builder.with_no_client_auth(), vec![ALPN_HTTP])
+        } else {
             let trusted = roots.clone();
             let clients = WebPkiClientVerifier::builder_with_provider(trusted, provider.clone())
                 .build()
-                .map_err(|error| authority(error.to_string()))?;
+                .map_err(|error| rustls::Error::General(error.to_string()))?;
             (
                 builder.with_client_cert_verifier(clients),
                 vec![ALPN_REGION, ALPN],
             )
-        } else {
-            (builder.with_no_client_auth(), vec![ALPN_HTTP])
         };
-        let mut server = builder
-            .with_single_cert(chain.clone(), key.clone_key())
-            .map_err(mismatch)?;
+        let mut server = builder.with_single_cert(chain.clone(), key.clone_key())?;
         server.alpn_protocols = alpn.into_iter().map(Vec::from).collect();
         // Resumption would admit a client whose certificate is no longer valid.
         server.session_storage = Arc::new(NoServerSessionStorage {});
@@ -334,8 +404,12 @@ mod tests {
     }
 
     fn later(credentials: &Credentials, times: u32) -> Arc<Loaded> {
-        let loaded = &credentials.shared.loaded;
-        loaded.current_at(Instant::now() + FILE_CHECK_INTERVAL * times)
+        let Source::Files(shared) = &credentials.0 else {
+            panic!("they have no files");
+        };
+        shared
+            .loaded
+            .current_at(Instant::now() + FILE_CHECK_INTERVAL * times)
     }
 
     #[test]

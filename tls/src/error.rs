@@ -7,7 +7,10 @@ use std::{
 
 use thiserror::Error;
 
-use crate::identity::{Identity, IdentityError};
+use crate::{
+    SecretError,
+    identity::{Identity, IdentityError},
+};
 
 /// The reason why a file cannot be used.
 #[derive(Debug, Error)]
@@ -72,6 +75,19 @@ pub enum TlsError {
     /// The file of a secret has another encoding, or random bytes.
     #[error("{0}: the secret in its first line is not text in UTF-8")]
     SecretEncoding(PathBuf),
+    /// The file is no secret of a fleet.
+    #[error(
+        "{path} is no secret of a fleet: {source}; copy the fleet's file, or make the first one with `weir secret new`"
+    )]
+    FleetSecret {
+        /// The file.
+        path: PathBuf,
+        /// The error in its content.
+        source: SecretError,
+    },
+    /// A certificate in memory could not be made or used.
+    #[error("the certificate that is derived from the secret cannot be used: {0}")]
+    Derived(String),
     /// The file is not a valid authority.
     #[error("{path} is not a certificate authority: {reason}")]
     Authority {
@@ -95,8 +111,9 @@ impl TlsError {
             | Self::ChangedIdentity { path, .. }
             | Self::ShortSecret { path, .. }
             | Self::SecretEncoding(path)
+            | Self::FleetSecret { path, .. }
             | Self::Authority { path, .. } => Some(path),
-            Self::Reader(_) => None,
+            Self::Reader(_) | Self::Derived(_) => None,
         }
     }
 }

@@ -77,7 +77,7 @@ impl Authority {
     /// [`IssueError::Making`].
     pub fn create(valid: Duration) -> Result<Self, IssueError> {
         let key = KeyPair::generate()?;
-        let mut params = params_of_authority();
+        let mut params = params_of_authority(AUTHORITY);
         set_validity(&mut params, valid);
         let certificate = params.self_signed(&key)?.pem();
         let issuer = Issuer::new(params, key);
@@ -97,7 +97,7 @@ impl Authority {
         CertificateDer::from_pem_slice(certificate.as_bytes()).map_err(|error| none(&error))?;
         let key = KeyPair::from_pem(key).map_err(|error| none(&error))?;
         Ok(Self {
-            issuer: Issuer::new(params_of_authority(), key),
+            issuer: Issuer::new(params_of_authority(AUTHORITY), key),
             certificate: certificate.to_owned(),
         })
     }
@@ -126,21 +126,7 @@ impl Authority {
         valid: Duration,
     ) -> Result<Issued, IssueError> {
         let key = KeyPair::generate()?;
-        let mut params = CertificateParams::default();
-        params.distinguished_name = named(name);
-        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-        params.use_authority_key_identifier_extension = true;
-        if !matches!(subject, Subject::Operator(_)) {
-            let usages = &mut params.extended_key_usages;
-            usages.push(ExtendedKeyUsagePurpose::ServerAuth);
-        }
-        let uri = match subject {
-            Subject::Node(node) => Identity::uri_of(node),
-            Subject::Gate(host) => Identity::uri_of_gate(host),
-            Subject::Operator(role) => role.uri().to_owned(),
-        };
-        params.subject_alt_names = vec![SanType::URI(Ia5String::try_from(uri)?)];
+        let mut params = params_of_holder(subject, name)?;
         set_validity(&mut params, valid);
         let certificate = params.signed_by(&key, &self.issuer)?;
         self.verify_issued(certificate.der())?;
@@ -166,11 +152,33 @@ impl Authority {
     }
 }
 
-fn params_of_authority() -> CertificateParams {
+pub(crate) fn params_of_holder(
+    subject: Subject,
+    name: &str,
+) -> Result<CertificateParams, IssueError> {
+    let mut params = CertificateParams::default();
+    params.distinguished_name = named(name);
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+    params.use_authority_key_identifier_extension = true;
+    if !matches!(subject, Subject::Operator(_)) {
+        let usages = &mut params.extended_key_usages;
+        usages.push(ExtendedKeyUsagePurpose::ServerAuth);
+    }
+    let uri = match subject {
+        Subject::Node(node) => Identity::uri_of(node),
+        Subject::Gate(host) => Identity::uri_of_gate(host),
+        Subject::Operator(role) => role.uri().to_owned(),
+    };
+    params.subject_alt_names = vec![SanType::URI(Ia5String::try_from(uri)?)];
+    Ok(params)
+}
+
+pub(crate) fn params_of_authority(name: &str) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    params.distinguished_name = named(AUTHORITY);
+    params.distinguished_name = named(name);
     params
 }
 

@@ -5,17 +5,19 @@
 //! gates, and nodes accept none. Host names and the subject are for display only. Connections use
 //! TLS 1.3 without resumption, so every connection requires a certificate.
 //!
-//! Files are reloaded when they change. New connections use the new content.
+//! The authority follows from a [`FleetSecret`], or comes from files. Those are reloaded when they change, and new
+//! connections use the new content.
 #![forbid(unsafe_code)]
 
 mod accept;
 mod connect;
 mod credentials;
+mod derived;
 mod dial;
 mod ends;
 mod error;
+mod fleet_secret;
 mod identity;
-#[cfg(feature = "issue")]
 pub mod issue;
 mod named;
 mod named_clients;
@@ -34,11 +36,13 @@ pub use accept::{
     Bounds, Connection, HANDSHAKE_TIMEOUT, MAX_CONNECTIONS, MAX_CONNECTIONS_PER_CERTIFICATE,
     MAX_HANDSHAKES_PER_ADDRESS, Peer, accept,
 };
-pub use connect::{connect, connect_over, probe};
+pub use connect::{connect, connect_over, connect_through, probe};
 pub use credentials::{Credentials, TlsFiles};
+pub use derived::DerivedCertificate;
 pub use dial::{dial, dial_addresses, first_of};
 pub use ends::{certificate_ends, earliest_certificate_end, write_certificate_ends};
 pub use error::TlsError;
+pub use fleet_secret::{FleetSecret, SecretError};
 pub use identity::{Expected, Identity, IdentityError, Role};
 pub use named::{NamedServerFiles, NamedServers, is_certifiable};
 pub use named_clients::{NamedClientFiles, NamedClients};
@@ -56,6 +60,8 @@ pub enum Security {
     Plain,
     /// TLS with certificates on both sides.
     Tls(Credentials),
+    /// TLS with peers that speak it, and plain text with the others. A wrong certificate is still refused.
+    Optional(Credentials),
 }
 
 impl Security {
@@ -63,5 +69,14 @@ impl Security {
     #[must_use]
     pub const fn is_authenticated(&self) -> bool {
         matches!(self, Self::Tls(_))
+    }
+
+    /// Returns the certificate of this process, if it has one.
+    #[must_use]
+    pub const fn credentials(&self) -> Option<&Credentials> {
+        match self {
+            Self::Plain => None,
+            Self::Tls(credentials) | Self::Optional(credentials) => Some(credentials),
+        }
     }
 }

@@ -86,12 +86,38 @@ fn explain_io(error: &io::Error) -> String {
     }
 }
 
+/// Replaces an error about an unknown authority by its cause among holders of secrets.
+pub(crate) fn name_other_secret(error: io::Error) -> io::Error {
+    let reason = match tls_error(&error) {
+        Some(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
+            "the secret differs, or the other side has certificates of its own: give both the same secret file"
+        }
+        Some(Error::AlertReceived(AlertDescription::UnknownCA)) => {
+            "the secret differs, so the other side refuses this one: give both the same secret file"
+        }
+        _ => return error,
+    };
+    io::Error::new(io::ErrorKind::InvalidData, reason)
+}
+
+/// Returns true if a handshake has failed as it does with a peer that speaks plain text: a server responds with a
+/// frame of HTTP/2, and closes the connection.
+pub(crate) fn is_plain_text(error: &io::Error) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+    matches!(tls_error(error), Some(Error::InvalidMessage(_)))
+        || matches!(error.kind(), BrokenPipe | ConnectionReset | UnexpectedEof)
+}
+
+fn tls_error(error: &io::Error) -> Option<&Error> {
+    error.get_ref()?.downcast_ref()
+}
+
 fn explain_tls(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(error) => explain_certificate(error),
         Error::AlertReceived(alert) => explain_alert(*alert),
         Error::InvalidMessage(_) => {
-            "the server does not speak TLS there: use its TLS port, or set `tls` alike on both sides".to_owned()
+            "the other side does not speak TLS there: use its TLS port, or give both sides the same secret or `tls`".to_owned()
         }
         error => error.to_string(),
     }

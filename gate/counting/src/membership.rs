@@ -153,7 +153,9 @@ impl Membership {
     async fn in_fleet(settings: &Settings, fleet: &FleetSettings) -> Result<Self, StartError> {
         let security = security(settings)?;
         let certified = match &security {
-            Security::Tls(credentials) => credentials.identity().gate,
+            Security::Tls(credentials) | Security::Optional(credentials) => {
+                credentials.identity().gate
+            }
             Security::Plain => None,
         };
         let address = settings
