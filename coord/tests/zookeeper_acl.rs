@@ -2,11 +2,14 @@
 
 use std::fs;
 
-use weir_coord::zookeeper::{Credentials, Event, LockName, Publication, Refusal};
+use weir_coord::{
+    registry::{Registrar, Registration},
+    zookeeper::{Credentials, Event, LockName, PlainSession, Publication, Refusal},
+};
 use weir_coord_core::record::StoreOutcome;
 use weir_model::PolicyVersion;
 use weir_testkit::ZooKeeperServer;
-use weir_tls::SecretFile;
+use weir_tls::{FleetSecret, SecretFile};
 use zookeeper_client::{Acls, Client, CreateMode, Error};
 
 use crate::support::{self, Node, SESSION, member, server, settings};
@@ -174,4 +177,42 @@ async fn a_refused_host_joins_once_its_password_is_right() {
     second.until_event(Event::Refused(refusal)).await;
     fs::write(&file, "a secret\n").unwrap();
     second.until_event(Event::Accepted).await;
+}
+
+#[tokio::test]
+async fn a_registry_admits_its_node_after_a_change_of_the_secret() {
+    let server = server();
+    let [old, new] = ["a", "b"].map(|letter| letter.repeat(32));
+    let mut registrars = Vec::new();
+    for (port, lines) in [(1, old.clone()), (2, format!("{new}\n{old}")), (3, new)] {
+        let secret = FleetSecret::parse(lines.as_bytes()).unwrap();
+        let settings = settings(&server.connect_string(), SESSION).with_secret(&secret);
+        let registrar = Registrar::start(PlainSession::new(settings.clone(), "test"), &settings);
+        let mut registration = Registration {
+            directory: "/services/orders".to_owned(),
+            host: "192.0.2.1".to_owned(),
+            port,
+        };
+        support::until("the server is registered", async || {
+            registrar
+                .register(&mut registration, support::DEADLINE * 4)
+                .await
+                .is_ok()
+        })
+        .await;
+        registrars.push(registrar);
+    }
+    let stranger = client(&server, None).await;
+    assert_eq!(
+        stranger
+            .list_children("/services/orders")
+            .await
+            .unwrap()
+            .len(),
+        3
+    );
+    let intruded = stranger
+        .create("/services/orders/x", b"", &support::open())
+        .await;
+    assert_eq!(intruded.err(), Some(Error::NoAuth));
 }

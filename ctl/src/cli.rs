@@ -17,6 +17,7 @@ use std::{ffi::OsString, path::PathBuf, time::Duration};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use weir_language::quantity;
 use weir_model::world::{MAX_NAME_BYTES, is_region_name};
+use weir_tls::FleetSecret;
 
 pub(crate) use self::{
     backup::{Backup, Restore},
@@ -58,8 +59,8 @@ const MIN_KEEPING_TIME: Duration = Duration::from_secs(5);
     after_help = "Example: weir gate --to http://127.0.0.1:9000 --rate \"2 requests/min\""
 )]
 pub(crate) struct Cli {
-    /// Address of any node of the fleet: unix:/PATH, https://HOST:PORT, or http://HOST:PORT without
-    /// TLS.
+    /// Address of any node of the fleet: unix:/PATH, https://HOST:PORT, or http://HOST:PORT for an
+    /// insecure node.
     #[arg(
         long,
         global = true, help_heading = GLOBAL,
@@ -101,7 +102,10 @@ impl Cli {
 /// Files for https://HOST:PORT.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Certificates {
-    /// Certificate of the fleet's CA, for https://HOST:PORT.
+    /// The fleet's secret, for https://HOST:PORT [default: /etc/weir/fleet.secret].
+    #[arg(long, global = true, help_heading = GLOBAL, env = FleetSecret::VARIABLE, value_name = "FILE")]
+    pub(crate) secret_file: Option<PathBuf>,
+    /// Certificate of the CA, for a fleet with certificates of its own.
     #[arg(long, global = true, help_heading = GLOBAL, env = "WEIR_CA", value_name = "FILE")]
     pub(crate) ca: Option<PathBuf>,
     /// Your certificate. It contains a role, read or operate.
@@ -262,6 +266,9 @@ pub(crate) enum Command {
                       are estimates from sampled packets. Management traffic passes before limits \
                       apply.")]
     Explain(Explain),
+    /// Create the secret that closes a fleet.
+    #[command(subcommand, after_help = "Example: weir secret new")]
+    Secret(Secret),
     /// Create a development CA, and certificates for nodes, gates and operators.
     #[command(subcommand, after_help = "Example: weir cert ca --out weir-ca")]
     Cert(Cert),
@@ -634,6 +641,21 @@ pub(crate) struct Manual {
     /// Print the reference of commands instead.
     #[arg(long, conflicts_with = "directory")]
     markdown: bool,
+}
+
+/// `weir secret`.
+#[derive(Subcommand, Debug)]
+pub(crate) enum Secret {
+    /// Write a new secret, which only its owner can read. An existing file is never replaced.
+    #[command(
+        after_help = "Example: weir secret new && scp -p /etc/weir/fleet.secret edge-2:/etc/weir/\n\n\
+                      Every host of a fleet, and every region of a world, needs a copy of the same file."
+    )]
+    New {
+        /// The file [default: that of --secret-file].
+        #[arg(value_name = "FILE")]
+        file: Option<PathBuf>,
+    },
 }
 
 /// `weir cert`.

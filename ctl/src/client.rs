@@ -12,6 +12,7 @@ use std::{
 };
 
 use thiserror::Error;
+use tokio::net::TcpStream;
 use tonic::{
     Code, Status,
     transport::{self, Endpoint},
@@ -24,7 +25,9 @@ use weir_proto::{
     gate::{DEFAULT_STATE_DIR, SOCKET_NAME, socket_of_user},
     locks::{socket_beside, v1::locks_client::LocksClient},
 };
-use weir_tls::{Credentials, Expected, Security, TlsError, TlsFiles, explain};
+use weir_tls::{
+    Credentials, Expected, FleetSecret, Role, Security, TlsError, TlsFiles, explain, issue::Subject,
+};
 
 pub(crate) use self::channel::Channel;
 use crate::{
@@ -35,6 +38,9 @@ use crate::{
 
 /// Time limit for a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Time limit for the check that precedes a connection over the network. After it the command goes on without.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A client of one daemon, which answers for the fleet.
 pub(crate) type Client = AdminClient<Channel>;
@@ -79,13 +85,20 @@ pub(crate) enum ClientError {
     NotPermitted(String),
     /// Options for TLS are missing.
     #[error(
-        "{address} requires a certificate: use --ca, --certificate and --key, or set WEIR_CA, \
-         WEIR_CERTIFICATE and WEIR_KEY; `weir cert operator` creates one"
+        "{address} requires the fleet's secret: name its file with --secret-file. In a fleet with certificates of its \
+         own, use all of --ca, --certificate and --key, or set WEIR_CA, WEIR_CERTIFICATE and WEIR_KEY; \
+         `weir cert operator` creates one"
     )]
     NoCertificate {
         /// The address.
         address: Address,
     },
+    /// The node speaks only TLS.
+    #[error(
+        "the node at {0} serves only callers that prove the fleet's secret: use --address https://{0} with \
+         --secret-file, or with a certificate"
+    )]
+    PlainText(String),
     /// A certificate file cannot be used.
     #[error("{0}")]
     Certificates(#[from] TlsError),
@@ -172,15 +185,14 @@ async fn dial(
         Address::Socket(path) => (format!("unix:{}", path.display()), Security::Plain),
         Address::Http(url) => (url.clone(), Security::Plain),
         Address::Https(authority) => {
-            let files = certificates
-                .files()
-                .ok_or_else(|| ClientError::NoCertificate {
-                    address: address.clone(),
-                })?;
-            let security = Security::Tls(Credentials::load(files)?);
+            let security = Security::Tls(certificates.credentials(address)?);
             (format!("http://{authority}"), security)
         }
     };
+    let check = check_security(address, &url, &security);
+    if let Ok(checked) = tokio::time::timeout(CHECK_TIMEOUT.min(timeout), check).await {
+        checked?;
+    }
     let endpoint = Endpoint::from_shared(url)
         .map_err(|error| unreachable(address, &error))?
         .connect_timeout(CONNECT_TIMEOUT.min(timeout))
@@ -188,6 +200,29 @@ async fn dial(
     weir_tls::connect(&endpoint, &security, Expected::AnyNode)
         .await
         .map_err(|error| not_connected(address, &error).or_only_gate(address))
+}
+
+/// Returns an error if a node refuses the scheme or the certificate. A call would report only a broken connection. Other
+/// failures are left to that call.
+async fn check_security(
+    address: &Address,
+    url: &str,
+    security: &Security,
+) -> Result<(), ClientError> {
+    let Some(authority) = url.strip_prefix("http://") else {
+        return Ok(());
+    };
+    let Ok(stream) = TcpStream::connect(authority).await else {
+        return Ok(());
+    };
+    if security.is_authenticated() {
+        let probed = weir_tls::probe(stream, security, Expected::AnyNode).await;
+        return probed.map_err(|error| unreachable(address, &error));
+    }
+    match weir_tls::requires_tls(stream).await {
+        true => Err(ClientError::PlainText(authority.to_owned())),
+        false => Ok(()),
+    }
 }
 
 /// Connects to the service of locks of the local daemon, whose socket is beside the one for operators.
@@ -285,6 +320,27 @@ impl Certificates {
     /// Returns true if all options for TLS are set.
     pub(crate) fn are_named(&self) -> bool {
         self.files().is_some()
+    }
+
+    /// Returns the named certificate, or else one that is derived from the secret.
+    fn credentials(&self, address: &Address) -> Result<Credentials, ClientError> {
+        if let Some(files) = self.files() {
+            return Ok(Credentials::load(files)?);
+        }
+        let is_incomplete = self.ca.is_some() || self.certificate.is_some() || self.key.is_some();
+        let secret = match is_incomplete {
+            true => None,
+            false => FleetSecret::find(self.secret_file.as_deref())?,
+        };
+        let secret = secret.ok_or_else(|| ClientError::NoCertificate {
+            address: address.clone(),
+        })?;
+        let operator = Subject::Operator(Role::Operate);
+        Ok(Credentials::derive(
+            &secret,
+            operator,
+            FleetSecret::OPERATOR,
+        )?)
     }
 
     /// Returns the files; `None` unless all are set.

@@ -14,6 +14,7 @@ pub(crate) mod problems;
 pub(crate) mod rejected;
 mod requests;
 mod routes;
+mod security;
 mod status;
 pub(crate) mod usage;
 

@@ -27,7 +27,7 @@ const FILES: [(FileKind, &str, &str); 9] = [
     ),
     (
         FileKind::Node,
-        "fleet = 'edge'\ninterfaces = []\nnode = { name = 'a', id = '00000000-0000-0000-0000-000000000007' }\nzookeeper.servers = '127.0.0.1:2181'\ngrpc.listen = '127.0.0.1:9946'\n",
+        "fleet = 'edge'\ninterfaces = []\ninsecure = true\nnode = { name = 'a', id = '00000000-0000-0000-0000-000000000007' }\nzookeeper.servers = '127.0.0.1:2181'\ngrpc.listen = '127.0.0.1:9946'\n",
         "`weir-node --config",
     ),
     (

@@ -164,6 +164,10 @@ fn daemon(args: DaemonArgs) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::from(EXIT_USAGE));
     };
     if args.check {
+        if let Err(error) = start::Protection::read(&config) {
+            eprintln!("{}: error: {}", args.config.display(), text(&error));
+            return Ok(ExitCode::from(EXIT_USAGE));
+        }
         println!("{}: no errors", args.config.display());
         start::print_plan(&config);
     } else if args.identity {

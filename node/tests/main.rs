@@ -5,6 +5,7 @@
 mod alone;
 mod bans;
 mod changes;
+mod closed_fleet;
 mod console;
 mod console_browser;
 mod console_support;

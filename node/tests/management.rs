@@ -90,6 +90,7 @@ fn members_and_servers_keep_the_ports_of_the_fleet_also_after_a_reboot() {
     fs::write(host.path("member.toml"), text).unwrap();
     let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_weir-node"));
     command.arg("--config").arg(host.path("member.toml"));
+    command.env("WEIR_SECRET_FILE", host.path("fleet.secret"));
     let other = host.start_logged(command, "member.log");
     other.wait_for_log("is_member=true");
     wait_until("the member's address is saved", || {

@@ -323,7 +323,7 @@ impl Sample {
             };
             znodes.push((format!("{fleet}{path}"), data));
         }
-        Znodes::below(&self.servers, "").create(&znodes);
+        Znodes::below(&self.servers, "").create_open(&znodes);
     }
 
     /// Starts a daemon, with the sample's state directory or an empty one. With a `wrapper` it has an interface.
@@ -356,6 +356,7 @@ tls = {{ ca_file = "{above}/ca.pem", certificate_file = "{above}/node.pem", key_
         let mut command = Command::new("env");
         command.args(wrapper).arg(program("weir-node"));
         command.args(["--config", "node.toml"]);
+        command.env("WEIR_SECRET_FILE", weir_testkit::write_secret(&directory));
         command.current_dir(&directory).envs(self.clock.clone());
         Node {
             process: Process::spawn(&mut command, &directory.join("log")),

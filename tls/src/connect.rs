@@ -5,7 +5,7 @@ use std::{future::ready, io};
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use tokio::{
-    io::{AsyncRead, AsyncReadExt as _, AsyncWrite},
+    io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
     net::TcpStream,
 };
 use tokio_rustls::client::TlsStream;
@@ -121,6 +121,13 @@ pub async fn probe(stream: TcpStream, security: &Security, expected: Expected) -
     Ok(())
 }
 
+/// Returns true if the server at the other end refuses plain text with an alert of TLS.
+pub async fn requires_tls(mut stream: TcpStream) -> bool {
+    const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+    const ALERT_RECORD: u8 = 21;
+    stream.write_all(PREFACE).await.is_ok() && stream.read_u8().await.ok() == Some(ALERT_RECORD)
+}
+
 async fn dial_uri(uri: Uri) -> io::Result<TcpStream> {
     let (host, port) = uri
         .host()
@@ -144,7 +151,7 @@ async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
 
 #[cfg(test)]
 mod tests {
-    use tokio::{io::AsyncWriteExt as _, net::TcpListener};
+    use tokio::net::TcpListener;
     use tokio_stream::StreamExt as _;
     use weir_model::NodeId;
 

@@ -63,6 +63,8 @@ impl FleetSecret {
     pub const DEFAULT_PATH: &str = "/etc/weir/fleet.secret";
     /// The environment variable that names the file.
     pub const VARIABLE: &str = "WEIR_SECRET_FILE";
+    /// The name in the certificate of an operator who has the secret.
+    pub const OPERATOR: &str = "holder of the secret";
     /// Minimum length of a line. A file with a shorter one is refused.
     pub const MIN_CHARACTERS: usize = 32;
 

@@ -19,6 +19,7 @@ mod proxy;
 mod rerun;
 mod room;
 mod schema;
+mod secret;
 mod server;
 mod shop;
 mod uplinks;
@@ -43,6 +44,7 @@ pub use process::Process;
 pub use proxy::{Fault, Proxy, request};
 pub use rerun::{is_own_process, rerun_in_own_process};
 pub use schema::Schema;
+pub use secret::{SECRET, login, write_secret};
 pub use server::{Options, ZooKeeperServer, free_port};
 pub use shop::Shop;
 pub use wait::{
@@ -76,5 +78,6 @@ fn read(servers: &str, path: &str) -> Result<Vec<u8>, Box<dyn Error + Send + Syn
 
 async fn connect(servers: &str) -> Result<Client, zookeeper_client::Error> {
     let connector = Client::connector().with_session_timeout(SLOW_MACHINE);
+    let connector = connector.with_auth("digest", login(SECRET, "test").as_bytes());
     connector.connect(servers).await
 }

@@ -12,7 +12,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 use uuid::Uuid;
 
-use crate::{Process, free_port, http, program, read, wait_until};
+use crate::{Process, free_port, http, program, read, wait_until, write_secret};
 
 /// A member of the fleet `test`, or of a region. A failed test prints its log.
 #[derive(Debug)]
@@ -58,11 +58,19 @@ impl Node {
     /// Starts a node with these tables at the end of its node file. Keys before the first table belong to `[http]`.
     #[must_use]
     pub fn start(zookeeper: &str, name: &str, tables: &str) -> Self {
-        Self::start_in("test", Uuid::new_v4(), zookeeper, name, tables)
+        let mut node = Self::prepare(zookeeper, name, tables);
+        node.restart();
+        node
+    }
+
+    /// Writes the files of such a node, among them `fleet.secret`. [`Self::restart`] starts it.
+    #[must_use]
+    pub fn prepare(zookeeper: &str, name: &str, tables: &str) -> Self {
+        Self::prepare_in("test", Uuid::new_v4(), zookeeper, name, tables)
     }
 
     /// Does the same in a fleet with another name.
-    pub(crate) fn start_in(
+    pub(crate) fn prepare_in(
         fleet: &str,
         id: Uuid,
         zookeeper: &str,
@@ -76,13 +84,14 @@ impl Node {
         let address = || SocketAddr::from((Ipv4Addr::LOCALHOST, free_port().expect("a port")));
         let (grpc, http) = (address(), address());
         let here = directory.path().display();
+        let secret = write_secret(directory.path());
         let text = format!(
-            "fleet = \"{fleet}\"\ninterfaces = []\nstate_dir = \"{here}/state\"\n\
+            "fleet = \"{fleet}\"\ninterfaces = []\nsecret_file = {secret:?}\nstate_dir = \"{here}/state\"\n\
              [node]\nid = \"{id}\"\nname = \"{name}\"\n[admin]\nsocket = \"{here}/node.sock\"\n\
              [zookeeper]\nservers = \"{zookeeper}\"\n\
              [grpc]\nlisten = \"{grpc}\"\nadvertise = \"{grpc}\"\n[http]\nlisten = \"{http}\"\n{tables}"
         );
-        let mut node = Self {
+        let node = Self {
             directory,
             id,
             http,
@@ -90,7 +99,6 @@ impl Node {
             process: None,
         };
         fs::write(node.path("node.toml"), text).expect("a node file");
-        node.restart();
         node
     }
 

@@ -10,17 +10,19 @@ use tempfile::TempDir;
 use uuid::Uuid;
 
 use crate::{
-    Gate, GateLauncher, Node, Options, Ran, Znodes, ZooKeeperServer, program, room::Room,
-    uplinks::Uplinks, wait_until,
+    Gate, GateLauncher, Node, Options, Ran, SECRET, Znodes, ZooKeeperServer, login, program,
+    room::Room, uplinks::Uplinks, wait_until,
 };
 
-/// Fleets without interfaces that share one ZooKeeper server and one CA. All end when this is dropped.
+/// Fleets without interfaces that share one ZooKeeper server and one secret. All end when this is dropped.
 #[derive(Debug)]
 pub struct World {
     regions: BTreeMap<String, Region>,
     /// The only server.
     pub zookeeper: ZooKeeperServer,
     uplinks: Uplinks,
+    /// True if the nodes have certificates of their own.
+    has_certificates: bool,
     directory: TempDir,
     /// The last field, so that it is released after all processes have ended.
     _room: Room,
@@ -54,6 +56,16 @@ impl World {
     /// Starts the same fleets without a regions file.
     #[must_use]
     pub fn unjoined() -> Self {
+        Self::fleets(false)
+    }
+
+    /// Does the same with certificates of their own, from the CA at [`Self::path`].
+    #[must_use]
+    pub fn unjoined_with_certificates() -> Self {
+        Self::fleets(true)
+    }
+
+    fn fleets(has_certificates: bool) -> Self {
         let room = Room::reserve::<3>();
         let options = Options {
             heap_mib: 512,
@@ -63,13 +75,16 @@ impl World {
             regions: BTreeMap::new(),
             zookeeper: ZooKeeperServer::start(options).expect("ZooKeeper starts"),
             uplinks: Uplinks::default(),
+            has_certificates,
             directory: TempDir::with_prefix("weir-world-").expect("a directory"),
             _room: room,
         };
         // A daemon that root starts continues as another user.
         fs::set_permissions(&world.directory, fs::Permissions::from_mode(0o755))
             .expect("a directory");
-        world.certify(&["ca"]);
+        if has_certificates {
+            world.certify(&["ca"]);
+        }
         for (region, _) in Self::PORTIONS {
             world.start_node(region);
         }
@@ -138,15 +153,10 @@ impl World {
 
     fn start_node(&mut self, name: &str) -> &Node {
         let id = Uuid::new_v4();
-        let stem = id.to_string();
-        self.certify(&["node", &stem, "--id", &stem]);
-        let key = self.path(&format!("{id}.key"));
-        fs::set_permissions(&key, fs::Permissions::from_mode(0o644)).expect("a key");
-        let tls = format!(
-            "[grpc.tls]\nca_file = {:?}\ncertificate_file = {:?}\nkey_file = {key:?}\n",
-            self.path("ca.pem"),
-            key.with_extension("pem")
-        );
+        let tls = match self.has_certificates {
+            true => self.certificate_table(id),
+            false => String::new(),
+        };
         let region = self
             .regions
             .entry(name.to_owned())
@@ -156,18 +166,32 @@ impl World {
                 servers: self.zookeeper.connect_string(),
             });
         let index = region.nodes.len();
-        region.nodes.push(Node::start_in(
+        region.nodes.push(Node::prepare_in(
             name,
             id,
             &region.servers,
             &format!("{name}-{}", index + 1),
             &tls,
         ));
+        region.nodes[index].restart();
         self.uplinks.lead_to(
             name,
             region.nodes.iter().rev().map(|node| node.grpc).collect(),
         );
         &region.nodes[index]
+    }
+
+    /// Issues a node's certificate, and returns the table of the node file that names it.
+    fn certificate_table(&self, id: Uuid) -> String {
+        let stem = id.to_string();
+        self.certify(&["node", &stem, "--id", &stem]);
+        let key = self.path(&format!("{id}.key"));
+        fs::set_permissions(&key, fs::Permissions::from_mode(0o644)).expect("a key");
+        format!(
+            "[grpc.tls]\nca_file = {:?}\ncertificate_file = {:?}\nkey_file = {key:?}\n",
+            self.path("ca.pem"),
+            key.with_extension("pem")
+        )
     }
 
     /// Starts a gate beside the first node of a region, and does not wait.
@@ -222,7 +246,12 @@ impl World {
     /// Returns the znodes of a region.
     #[must_use]
     pub fn znodes(&self, region: &str) -> Znodes {
-        Znodes::below(&self.regions[region].servers, &format!("/weir/{region}"))
+        let root = format!("/weir/{region}");
+        Znodes::as_client(
+            &self.regions[region].servers,
+            &root,
+            Some(&login(SECRET, region)),
+        )
     }
 
     /// Lets the time of a trial of packet limits run out in one region.

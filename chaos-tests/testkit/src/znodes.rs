@@ -9,7 +9,7 @@ use tokio::{
 };
 use zookeeper_client::{Acls, Client, CreateMode, Error};
 
-use crate::{DEADLINE, wait_until};
+use crate::{DEADLINE, SECRET, login, wait_until};
 
 /// Number of znodes that one transaction creates.
 const PER_TRANSACTION: usize = 1_000;
@@ -26,14 +26,23 @@ impl Znodes {
         Self::below(servers, "/weir/test")
     }
 
-    /// Connects a client whose paths begin at another root.
+    /// Connects a client whose paths begin at another root. It has the password of the fleet `test`.
     pub fn below(servers: &str, root: &str) -> Self {
+        Self::as_client(servers, root, Some(&login(SECRET, "test")))
+    }
+
+    /// Connects a client with `USER:PASSWORD`, or without credentials.
+    pub fn as_client(servers: &str, root: &str, login: Option<&str>) -> Self {
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()
             .build()
             .expect("a runtime");
         let connector = Client::connector().with_session_timeout(Duration::from_secs(60));
+        let connector = match login {
+            Some(login) => connector.with_auth("digest", login.as_bytes()),
+            None => connector,
+        };
         let root = format!("{servers}{root}");
         let client = runtime
             .block_on(connector.connect(&root))
@@ -64,9 +73,49 @@ impl Znodes {
             .expect("ZooKeeper carries out the request");
     }
 
+    /// Returns true if this client may read a znode.
+    pub fn may_read(&self, path: &str) -> bool {
+        self.runtime.block_on(self.client.get_data(path)).is_ok()
+    }
+
+    /// Returns true if this client may change a znode, which stays as it is.
+    pub fn may_write(&self, path: &str) -> bool {
+        // The server checks the ACL before the version.
+        let write = self.client.set_data(path, b"", Some(i32::MAX));
+        self.runtime.block_on(write).err() == Some(Error::BadVersion)
+    }
+
+    /// Gives all clients all permissions for a znode, if it still exists.
+    pub fn open(&self, path: &str) {
+        let acl = Acls::anyone_all();
+        let opened = self.runtime.block_on(self.client.set_acl(path, &acl, None));
+        assert!(matches!(opened, Ok(_) | Err(Error::NoNode)), "{opened:?}");
+    }
+
+    /// Returns a path and all below it, each after its parent.
+    pub fn tree(&self, top: &str) -> Vec<String> {
+        let mut all = vec![top.to_owned()];
+        let mut next = 0;
+        while let Some(parent) = all.get(next).cloned() {
+            let path = |name| format!("{}/{name}", parent.trim_end_matches('/'));
+            all.extend(self.children(&parent).into_iter().map(path));
+            next += 1;
+        }
+        all
+    }
+
     /// Creates znodes with their data, in this order.
     pub fn create(&self, znodes: &[(impl AsRef<str>, impl AsRef<[u8]>)]) {
-        let options = CreateMode::Persistent.with_acls(Acls::anyone_all());
+        self.create_with(Acls::creator_all(), znodes);
+    }
+
+    /// Does the same as a fleet without credentials does.
+    pub fn create_open(&self, znodes: &[(impl AsRef<str>, impl AsRef<[u8]>)]) {
+        self.create_with(Acls::anyone_all(), znodes);
+    }
+
+    fn create_with(&self, acls: Acls<'_>, znodes: &[(impl AsRef<str>, impl AsRef<[u8]>)]) {
+        let options = CreateMode::Persistent.with_acls(acls);
         for znodes in znodes.chunks(PER_TRANSACTION) {
             let mut writer = self.client.new_multi_writer();
             for (path, data) in znodes {
@@ -117,16 +166,7 @@ impl Znodes {
     }
 
     fn try_delete(&self, paths: &[&str]) -> bool {
-        let mut all = Vec::from_iter(paths.iter().map(|path| (*path).to_owned()));
-        let mut next = 0;
-        while let Some(parent) = all.get(next).cloned() {
-            all.extend(
-                self.children(&parent)
-                    .iter()
-                    .map(|name| format!("{parent}/{name}")),
-            );
-            next += 1;
-        }
+        let all = Vec::from_iter(paths.iter().flat_map(|path| self.tree(path)));
         let mut writer = self.client.new_multi_writer();
         for path in all.iter().rev() {
             writer
@@ -159,7 +199,7 @@ impl Registration {
         let path = format!("/live/{id}");
         let znodes = Znodes::connect(servers);
         wait_until("no daemon has the id", || znodes.read(&path).is_none());
-        let options = CreateMode::Ephemeral.with_acls(Acls::anyone_all());
+        let options = CreateMode::Ephemeral.with_acls(Acls::creator_all());
         znodes
             .runtime
             .block_on(znodes.client.create(&path, record.as_bytes(), &options))

@@ -9,6 +9,7 @@ mod directory;
 mod dubbo;
 mod instance;
 mod names;
+mod ownership;
 mod reader;
 mod registrar;
 

@@ -11,7 +11,7 @@ use weir_model::requests::Scheme;
 use weir_system::unix_time;
 use zookeeper_client::{Acls, Client, CreateMode, Error, SessionId};
 
-use super::{addresses::is_local, curator, instance::instance};
+use super::{addresses::is_local, curator, instance::instance, ownership::Ownership};
 use crate::zookeeper::{PlainSession, Settings, explain, is_definite_no};
 
 /// Maximum number of registrations of one host. Further ones are refused.
@@ -96,7 +96,7 @@ impl Registrar {
     #[must_use]
     pub fn start(session: PlainSession, settings: &Settings) -> Self {
         let registrar = Self(watch::Sender::default());
-        tokio::spawn(registrar.clone().run(session, settings.readable_acls()));
+        tokio::spawn(registrar.clone().run(session, Ownership::of(settings)));
         registrar
     }
 
@@ -152,7 +152,7 @@ impl Registrar {
         outcome
     }
 
-    async fn run(self, session: PlainSession, acls: Acls<'static>) {
+    async fn run(self, session: PlainSession, ownership: Ownership) {
         let mut changes = self.0.subscribe();
         while changes
             .wait_for(|entries| !entries.is_empty())
@@ -164,7 +164,7 @@ impl Registrar {
             for (registration, entry) in entries {
                 // Without an answer the next round tries again.
                 if self
-                    .settle(&client, acls, &registration, &entry)
+                    .settle(&client, ownership, &registration, &entry)
                     .await
                     .is_err()
                 {
@@ -179,7 +179,7 @@ impl Registrar {
     async fn settle(
         &self,
         client: &Client,
-        acls: Acls<'static>,
+        ownership: Ownership,
         registration: &Registration,
         entry: &Entry,
     ) -> Result<(), Error> {
@@ -188,7 +188,10 @@ impl Registrar {
         let done = match &entry.written {
             _ if has_ended => client.delete(&registration.path(), None).await,
             Some((written_in, _)) if *written_in == session => return Ok(()),
-            _ => write(client, acls, registration).await,
+            _ => {
+                ownership.renew(client, &registration.directory).await;
+                write(client, ownership.acls, registration).await
+            }
         };
         let outcome = match done {
             Err(error) if !is_definite_no(&error) => return Err(error),

@@ -4,7 +4,9 @@ use tokio::sync::watch;
 use weir_coord_core::record::LiveRecord;
 use zookeeper_client::{Acls, Client, EventType, OneshotWatcher};
 
-use super::{active_policy::ActivePolicy, leader_term::LeaderTerm, mailbox::Outbox};
+use super::{
+    active_policy::ActivePolicy, leader_term::LeaderTerm, mailbox::Outbox, safeguards::Safeguards,
+};
 
 /// The shared state of all tasks within one session.
 #[derive(Clone)]
@@ -12,6 +14,9 @@ pub(super) struct Session {
     /// Its paths are relative to the fleet's root.
     pub(super) client: Client,
     pub(super) live: LiveRecord,
+    pub(super) safeguards: Safeguards,
+    /// Changes when the session has got a further password from the password file.
+    pub(super) passwords: watch::Receiver<()>,
     pub(super) root: String,
     pub(super) acls: Acls<'static>,
     pub(super) outbox: Outbox,

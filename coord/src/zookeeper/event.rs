@@ -145,11 +145,40 @@ pub enum Refusal {
     },
     /// The ACL of the fleet does not admit this host.
     #[error(
-        "not authorised at {root}: give this node the credentials that the fleet was created with"
+        "not authorised at {root}: the secret differs from the fleet's, or `[zookeeper] auth` does; copy the \
+         secret file of a member. If ZooKeeper has a snapshot from before a change of the secret, add the old \
+         secret as the second line of that file"
     )]
     NotAuthorised {
         /// The fleet's root.
         root: String,
+    },
+    /// The members do not trust this host's secret, or it does not trust theirs.
+    #[error(
+        "the secret differs from that of {hosts}, so this host stays outside the fleet; copy the secret file of a \
+         member, and restart weir-node"
+    )]
+    OtherSecret {
+        /// Their names.
+        hosts: String,
+    },
+    /// The members need a secret, and this host has none.
+    #[error(
+        "this host has no secret, but the fleet is closed on {hosts}; copy the secret file of a member, and \
+         restart weir-node"
+    )]
+    SecretMissing {
+        /// Their names.
+        hosts: String,
+    },
+    /// This host needs a secret that some members do not have.
+    #[error(
+        "the fleet is open: Weir runs without a secret on {hosts}, so this host would split it. Set \
+         WEIR_INSECURE=true until every host has the secret and this release, and then remove it host by host"
+    )]
+    FleetOpen {
+        /// Their names.
+        hosts: String,
     },
     /// The shared parent of all fleets has an ACL that admits only one of them.
     #[error(

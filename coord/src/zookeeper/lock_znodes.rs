@@ -13,3 +13,6 @@ pub(crate) const NOTES: &str = "lock-notes";
 pub(super) const FENCE_BASE: &str = "fence-base";
 /// The znodes that describe holders, which a backup leaves out.
 pub(crate) const HOLDER_ZNODES: [&str; 5] = [NAMED, KEPT, COMMANDS, NOTES, FENCE_BASE];
+/// The znodes that clients without credentials may read.
+pub(super) const READABLE_ZNODES: [&str; 7] =
+    [NAMED, SLOTS, KEPT, COMMANDS, DONE_JOBS, NOTES, FENCE_BASE];

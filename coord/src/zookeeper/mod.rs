@@ -15,8 +15,9 @@
 //!   and the data is read again before the next write.
 //! - Ephemerals sometimes outlive their session, and the server notices the end of a session before
 //!   the client. No decision depends on either.
-//! - ACLs are not inherited, so every znode is created with one.
+//! - ACLs are not inherited, so every znode is created with one, and the leader corrects those of older znodes.
 
+mod acls;
 mod active_policy;
 pub mod backup;
 mod bans;
@@ -34,6 +35,7 @@ mod leadership;
 mod link;
 mod lock;
 pub(crate) mod lock_znodes;
+pub(crate) mod login;
 mod mailbox;
 mod mirror;
 mod notes;
@@ -54,6 +56,7 @@ mod requests;
 mod restore;
 mod retries;
 mod roster;
+mod safeguards;
 mod session;
 mod settings;
 mod stamping;
@@ -72,11 +75,13 @@ use weir_coord_core::{
 use weir_model::{NodeId, PolicyVersion, Term, health::FleetClock, partition::Table};
 use zookeeper_client::Acls;
 
+pub use acls::{Audit, Findings};
 pub use active_policy::{ActivePolicy, Next};
 pub use bans::Ban;
 pub use event::{Busy, Event, Refusal, TakeOverFailure};
 pub use fences::{MAX_SAVED_FENCE, keep_fences_growing};
 pub use lock::{Guard, LockError, LockName};
+pub use login::{Credentials, Scheme};
 pub use mailbox::{ANSWERS_MAX, Events};
 pub use notes::Notes;
 pub use oldest_release::{OLDEST_RELEASE, old_members, problem_of_old_hosts};
@@ -89,9 +94,8 @@ pub use requests::{
     RequestsState, RequestsStore, Revision, StoredRequests, StoredWorld, WorldStore,
 };
 pub use roster::RosterError;
-pub use settings::{
-    Credentials, FLEET_NAME_MAX, SESSION_TIMEOUT_DEFAULT, Scheme, Settings, SettingsError,
-};
+pub use safeguards::Safeguards;
+pub use settings::{FLEET_NAME_MAX, SESSION_TIMEOUT_DEFAULT, Settings, SettingsError};
 
 pub(crate) use link::{RETRY_PAUSE, SharedSession, read_all};
 pub(crate) use outcome::{FailureLog, explain, is_definite_no};
@@ -99,6 +103,7 @@ pub(crate) use path::{live as live_path, member as member_path};
 pub(crate) use plain_session::keep_session;
 pub(crate) use recursive_watch::watch_below;
 
+use acls::Auditor;
 use document_cache::DocumentCache;
 use leader_term::LeaderTerm;
 use leadership::{LeaderCommand, Leadership};
@@ -129,13 +134,6 @@ pub fn spawn_at_home(
     live: LiveRecord,
     home: watch::Receiver<Option<Home>>,
 ) -> (ZooKeeperHandle, Events) {
-    if settings.credentials().is_none() {
-        let root = settings.root();
-        tracing::warn!(
-            root,
-            "no ZooKeeper credentials are set: anybody with access to ZooKeeper can change every limit"
-        );
-    }
     let (outbox, events) = mailbox::mailbox();
     let (link, link_seen) = watch::channel(Link::default());
     let (candidacy, candidacy_seen) = watch::channel(None);
@@ -161,6 +159,7 @@ pub fn spawn_at_home(
         document_cache: document_cache.clone(),
         stamping: Stamping::default(),
         copies: requests::Copies::default(),
+        auditor: Auditor::start(settings.safeguards(), SharedSession(link_seen.clone())),
         node,
         acls,
     };
@@ -204,7 +203,7 @@ pub fn spawn_at_home(
         live,
         home,
         is_admitted: watch::Sender::new(false),
-        has_checked_releases: false.into(),
+        has_checked_members: false.into(),
         outbox: outbox.clone(),
         link: Arc::clone(&link),
         candidacy,
@@ -245,6 +244,7 @@ pub struct ZooKeeperHandle {
     document_cache: DocumentCache,
     stamping: Stamping,
     copies: requests::Copies,
+    auditor: Auditor,
     node: NodeId,
     acls: Acls<'static>,
 }
@@ -455,6 +455,12 @@ impl ZooKeeperHandle {
     /// [`LockError`]. No znode remains then, nor if the future is dropped.
     pub async fn lock(&self, name: LockName, patience: Duration) -> Result<Guard, LockError> {
         lock::acquire(&self.link, self.acls, name, self.node, patience).await
+    }
+
+    /// Reads the protection of the live members, and the ACL of each znode. It takes at most a second.
+    pub async fn audit(&self) -> Audit {
+        let is_connected = self.link.borrow().is_up;
+        self.auditor.audit(is_connected).await
     }
 
     /// Sets the clock by which this node drops rows that have ended. `boot` is the present reading of the boot clock.

@@ -19,7 +19,9 @@ pub(crate) fn explain(error: &Error) -> String {
                     `localSessionsUpgradingEnabled=true` in their configuration"
                 .to_owned();
         }
-        Error::NoAuth => "check `[zookeeper] auth`, and the znode's ACL with `getAcl`",
+        Error::NoAuth => {
+            "the secret differs, or `[zookeeper] auth` does; check them, and the znode's ACL with `getAcl`"
+        }
         Error::InvalidAcl => "the servers have no identity for this host: check `[zookeeper] auth`",
         Error::Unimplemented => "ZooKeeper 3.6 or later is needed",
         error => return error.to_string(),

@@ -30,7 +30,7 @@ impl PlainConnection {
 
     /// Keeps the password of a client current.
     pub(crate) async fn follow_password(&self, client: &Client) -> Infallible {
-        self.settings.follow_password(client).await
+        self.settings.login().follow(client, || ()).await
     }
 
     /// Opens a session. Retries until there is one.

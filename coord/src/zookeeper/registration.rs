@@ -18,6 +18,7 @@ use super::{
     outcome::Failure,
     path,
     retries::Retries,
+    safeguards::Registered,
 };
 
 /// The longest time for which a copy leaves an identity free, so that the original keeps it through a restart.
@@ -78,7 +79,11 @@ pub(super) async fn register(session: &mut Session) -> Incarnation {
 async fn attempt(session: &Session) -> Result<Attempt, Error> {
     let client = &session.client;
     let path = path::live(session.live.node);
-    let data = serde_json::to_vec(&session.live).expect("a record of numbers and text is JSON");
+    let registered = Registered {
+        live: session.live.clone(),
+        safeguards: Some(session.safeguards.clone()),
+    };
+    let data = serde_json::to_vec(&registered).expect("a record of numbers and text is JSON");
     let old = match client.get_data(&path).await {
         Ok(old) => Some(old),
         Err(Error::NoNode) => None,

@@ -18,6 +18,7 @@ use weir_model::PolicyVersion;
 use zookeeper_client::{Client, Error, SessionState};
 
 use super::{
+    acls,
     active_policy::ActivePolicy,
     context::Session,
     election,
@@ -25,14 +26,16 @@ use super::{
     identity,
     layout::{self, Unready},
     leader_term::LeaderTerm,
-    link::Link,
+    link::{Link, RETRY_PAUSE},
+    login::{Credentials, Scheme},
     mailbox::Outbox,
     mirror, notes, oldest_release,
     outcome::{FailureLog, is_definite_no},
     registration,
     relay::Relay,
     retries::{Retries, growing},
-    settings::{Credentials, Scheme, Settings},
+    safeguards,
+    settings::Settings,
 };
 
 /// The first and the longest pause after a failed attempt to get a session. Each attempt already
@@ -59,8 +62,9 @@ pub(super) struct Sessions {
     pub(super) home: watch::Receiver<Option<Home>>,
     /// True while other tasks may use the session: they must not reach another fleet.
     pub(super) is_admitted: watch::Sender<bool>,
-    /// True once the fleet was found without older daemons. One that registers later must not end this one.
-    pub(super) has_checked_releases: AtomicBool,
+    /// True once the fleet was found without older daemons or other secrets. A daemon that registers later must not keep
+    /// this one out.
+    pub(super) has_checked_members: AtomicBool,
     pub(super) outbox: Outbox,
     pub(super) link: Arc<watch::Sender<Link>>,
     pub(super) candidacy: watch::Sender<Option<String>>,
@@ -124,7 +128,7 @@ impl Sessions {
             if error == Error::AuthFailed {
                 refusals += 1;
                 if refusals == 1 {
-                    let advice = self.settings.credentials().map(Credentials::scheme);
+                    let advice = self.settings.login().own.as_ref().map(Credentials::scheme);
                     let advice = advice_on_authentication(advice);
                     self.outbox.refuse(Refusal::Unauthenticated { advice });
                 }
@@ -153,9 +157,12 @@ impl Sessions {
             unreachable!("a checked fleet name makes a path");
         };
         let (reconnections, reconnections_seen) = watch::channel(0);
+        let (passwords, passwords_seen) = watch::channel(());
         let session = Session {
             client: client.clone(),
             live: self.live.clone(),
+            safeguards: self.settings.safeguards(),
+            passwords: passwords_seen,
             root,
             acls: self.settings.acls(),
             outbox: self.outbox.clone(),
@@ -171,7 +178,7 @@ impl Sessions {
             tokio::select! {
                 never = self.work(top, session, last_policy) => never,
                 // From the beginning: the server may have refused the old password.
-                never = self.settings.follow_password(&client) => never,
+                never = self.settings.login().follow(&client, || passwords.send_replace(())) => never,
             }
         };
         tokio::pin!(work);
@@ -212,9 +219,10 @@ impl Sessions {
     ) -> Infallible {
         loop {
             self.ensure_fleet(&top, &mut session).await;
-            if !self.has_checked_releases.load(Relaxed) {
+            if !self.has_checked_members.load(Relaxed) {
                 oldest_release::check(&mut session).await;
-                self.has_checked_releases.store(true, Relaxed);
+                safeguards::check(&mut session).await;
+                self.has_checked_members.store(true, Relaxed);
             }
             tokio::select! {
                 () = layout::vanished(session.clone()) => {}
@@ -262,6 +270,7 @@ impl Sessions {
                 never = mirror::live(session.clone()) => match never {},
                 never = mirror::policy(session.clone(), last_policy) => match never {},
                 never = notes::mirror(session.clone()) => match never {},
+                never = acls::keep_closed(session.clone()) => match never {},
                 never = mirror::trial(session.clone()) => match never {},
                 never = election::run_candidacy(session.clone(), &self.candidacy, &self.resign) => match never {},
             }
@@ -272,6 +281,12 @@ impl Sessions {
         let mut retries = Retries::default();
         loop {
             let ensured = layout::ensure(top, &self.settings).await;
+            if matches!(ensured, Err(Unready::Failed(Error::NoAuth)))
+                && self.settings.login().fall_back()
+            {
+                sleep(RETRY_PAUSE).await;
+                continue;
+            }
             // Commands get the same refusal from ZooKeeper at once, and need not wait for their timeouts.
             self.is_admitted.send_replace(match &ensured {
                 Err(Unready::Refused(_)) => true,

@@ -1,11 +1,15 @@
 //! Address, session timeout and credentials of the fleet's ZooKeeper.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{fmt, time::Duration};
 
 use thiserror::Error;
-use tokio::time::sleep;
-use weir_tls::{FILE_CHECK_INTERVAL, NamedServers, SecretFile};
-use zookeeper_client::{Acl, Acls, Client, Connector, Permission, SaslOptions};
+use weir_tls::{FleetSecret, NamedServers};
+use zookeeper_client::{Acl, Acls, Client, Connector, Permission};
+
+use super::{
+    login::{Credentials, DERIVED_USER, Login},
+    safeguards::Safeguards,
+};
 
 /// The parent of all fleets.
 pub(super) const PARENT: &str = "/weir";
@@ -25,7 +29,8 @@ pub struct Settings {
     chroot: String,
     fleet: String,
     session_timeout: Duration,
-    credentials: Option<Credentials>,
+    login: Login,
+    safeguards: Safeguards,
     tls: Option<NamedServers>,
 }
 
@@ -102,7 +107,8 @@ impl Settings {
             chroot: chroot.trim_end_matches('/').to_owned(),
             fleet: fleet.to_owned(),
             session_timeout: SESSION_TIMEOUT_DEFAULT,
-            credentials: None,
+            login: Login::default(),
+            safeguards: Safeguards::default(),
             tls: None,
         })
     }
@@ -117,7 +123,24 @@ impl Settings {
     /// Sets the credentials. Every new znode then admits only clients that have them.
     #[must_use]
     pub fn with_credentials(mut self, credentials: Credentials) -> Self {
-        self.credentials = Some(credentials);
+        self.login.own = Some(credentials);
+        self
+    }
+
+    /// Derives a password from each line of the secret. They take the place of missing credentials.
+    #[must_use]
+    pub fn with_secret(mut self, secret: &FleetSecret) -> Self {
+        let passwords = secret.zookeeper_passwords(&self.fleet).into_iter();
+        self.login.derived = passwords
+            .map(|password| Credentials::new(DERIVED_USER, password))
+            .collect();
+        self
+    }
+
+    /// Sets the daemon's statement about its protection. An insecure one closes no znode with a derived password.
+    #[must_use]
+    pub fn with_safeguards(mut self, safeguards: Safeguards) -> Self {
+        self.safeguards = safeguards;
         self
     }
 
@@ -154,40 +177,33 @@ impl Settings {
         self.tls.as_ref()
     }
 
-    pub(super) fn credentials(&self) -> Option<&Credentials> {
-        self.credentials.as_ref()
-    }
-
     /// Returns the options of a new session.
     pub(super) fn connector(&self) -> Connector {
         let connector = Client::connector()
             .with_fail_eagerly()
             .with_session_timeout(self.session_timeout);
-        match &self.credentials {
-            Some(credentials) => credentials.add_to(connector),
-            None => connector,
+        self.login.add_to(connector)
+    }
+
+    pub(super) fn login(&self) -> &Login {
+        &self.login
+    }
+
+    /// Returns the statement for this daemon's registration. A daemon without any credentials is insecure.
+    pub(super) fn safeguards(&self) -> Safeguards {
+        Safeguards {
+            is_insecure: self.safeguards.is_insecure || !self.closes_znodes(),
+            ..self.safeguards.clone()
         }
     }
 
-    /// Adds a changed password to the connection beside the old one, so that the session survives a
-    /// change of the ACLs. SASL authenticates only when a connection begins.
-    pub(super) async fn follow_password(&self, client: &Client) -> ! {
-        let credentials = self.credentials();
-        let Some(credentials) = credentials.filter(|found| found.scheme() == Scheme::Digest) else {
-            std::future::pending::<!>().await
-        };
-        let mut shown = credentials.password();
-        loop {
-            sleep(FILE_CHECK_INTERVAL).await;
-            let password = credentials.password();
-            if password == shown {
-                continue;
-            }
-            match client.auth("digest", &credentials.digest(&password)).await {
-                Ok(()) => shown = password,
-                Err(error) => tracing::debug!(%error, "could not send the new password yet"),
-            }
-        }
+    /// Returns true if the derived passwords close new znodes.
+    pub(crate) fn closes_by_secret(&self) -> bool {
+        self.login.own.is_none() && !self.login.derived.is_empty() && !self.safeguards.is_insecure
+    }
+
+    fn closes_znodes(&self) -> bool {
+        self.login.own.is_some() || self.closes_by_secret()
     }
 
     /// Returns the ACL of locks for users and of services, which clients with other credentials have to read.
@@ -196,17 +212,17 @@ impl Settings {
             Acl::new_const(Permission::ALL, "auth", ""),
             Acl::new_const(Permission::READ, "world", "anyone"),
         ];
-        match self.credentials {
-            Some(_) => Acls::new(&READABLE),
-            None => Acls::anyone_all(),
+        match self.closes_znodes() {
+            true => Acls::new(&READABLE),
+            false => Acls::anyone_all(),
         }
     }
 
     /// Returns the ACL of every znode that Weir creates, since ZooKeeper does not inherit ACLs.
     pub(super) fn acls(&self) -> Acls<'static> {
-        match self.credentials {
-            Some(_) => Acls::creator_all(),
-            None => Acls::anyone_all(),
+        match self.closes_znodes() {
+            true => Acls::creator_all(),
+            false => Acls::anyone_all(),
         }
     }
 
@@ -218,102 +234,10 @@ impl Settings {
             Acl::new_const(Permission::READ, "world", "anyone"),
             Acl::new_const(Permission::CREATE, "world", "anyone"),
         ];
-        match self.credentials {
-            Some(_) => Acls::new(&OPEN),
-            None => Acls::anyone_all(),
+        match self.closes_znodes() {
+            true => Acls::new(&OPEN),
+            false => Acls::anyone_all(),
         }
-    }
-}
-
-/// The authentication scheme.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Scheme {
-    /// `digest`: the server does not check the password. ACLs identify the client by user and
-    /// password.
-    #[default]
-    Digest,
-    /// SASL with DIGEST-MD5: the server checks the password.
-    Sasl,
-}
-
-/// User and password for ZooKeeper. The password is never printed.
-#[derive(Clone)]
-pub struct Credentials {
-    user: String,
-    password: Password,
-    scheme: Scheme,
-}
-
-#[derive(Clone)]
-enum Password {
-    Fixed(Arc<String>),
-    File(SecretFile),
-}
-
-impl Credentials {
-    /// Creates credentials with a fixed password.
-    #[must_use]
-    pub fn new(user: impl Into<String>, password: impl Into<String>) -> Self {
-        Self {
-            user: user.into(),
-            password: Password::Fixed(Arc::new(password.into())),
-            scheme: Scheme::Digest,
-        }
-    }
-
-    /// Creates credentials whose password is read from a file, and follows its changes.
-    #[must_use]
-    pub fn from_file(user: impl Into<String>, password: SecretFile) -> Self {
-        Self {
-            user: user.into(),
-            password: Password::File(password),
-            scheme: Scheme::Digest,
-        }
-    }
-
-    /// Sets the scheme.
-    #[must_use]
-    pub fn with_scheme(mut self, scheme: Scheme) -> Self {
-        self.scheme = scheme;
-        self
-    }
-
-    pub(super) fn scheme(&self) -> Scheme {
-        self.scheme
-    }
-
-    /// Returns the current password.
-    pub(super) fn password(&self) -> Arc<String> {
-        match &self.password {
-            Password::Fixed(password) => password.clone(),
-            Password::File(file) => file.current(),
-        }
-    }
-
-    /// Returns the credentials in the form of the `digest` scheme.
-    pub(super) fn digest(&self, password: &str) -> Vec<u8> {
-        format!("{}:{password}", self.user).into_bytes()
-    }
-
-    /// Makes a client send the credentials in each of its connections.
-    pub(super) fn add_to(&self, connector: Connector) -> Connector {
-        let password = self.password();
-        match self.scheme {
-            Scheme::Digest => connector.with_auth("digest", &self.digest(&password)),
-            Scheme::Sasl => {
-                let password = String::clone(&password);
-                connector.with_sasl(SaslOptions::digest_md5(self.user.clone(), password))
-            }
-        }
-    }
-}
-
-impl fmt::Debug for Credentials {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Credentials")
-            .field("user", &self.user)
-            .field("scheme", &self.scheme)
-            .finish_non_exhaustive()
     }
 }
 

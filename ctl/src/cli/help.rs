@@ -34,7 +34,7 @@ pub(crate) const GROUPS: [(&str, &[&str]); 7] = [
     (
         "Operate the fleet",
         &[
-            "nodes", "voters", "drain", "remove", "cert", "backup", "restore",
+            "nodes", "voters", "drain", "remove", "secret", "cert", "backup", "restore",
         ],
     ),
     (

@@ -31,6 +31,7 @@ mod reset;
 mod rollback;
 mod run;
 mod schema;
+mod secret;
 mod standalone;
 mod status;
 mod tail;
@@ -105,6 +106,7 @@ fn dispatch(cli: &Cli) -> anyhow::Result<ExitCode> {
         Command::Nodes => nodes::run(cli),
         Command::Top(arguments) => top::run(cli, arguments),
         Command::Explain(arguments) => questions::explain(cli, arguments),
+        Command::Secret(arguments) => secret::run(cli, arguments),
         Command::Cert(arguments) => cert::run(cli, arguments),
         Command::Replay(arguments) => replay::run(cli, arguments),
         Command::Schema { kind } => schema::run(*kind, cli.json),

@@ -2,6 +2,7 @@
 
 use std::{cell::LazyCell, process::ExitCode};
 
+use tonic::Response;
 use weir_proto::{admin::v1, gate::v1::FiguresQuestion};
 use weir_traffic::figures::Figures;
 
@@ -14,7 +15,7 @@ use super::{
 use crate::{
     FAILED,
     cli::Cli,
-    client::{Channel, ClientError, admin_on},
+    client::{Channel, Client, ClientError, admin_on},
     hints,
     number::{allowed, short, span},
     table::{Align, Cell, Table, Tone, output_has_colour, printable},
@@ -23,10 +24,10 @@ use crate::{
 
 /// Prints the state of the fleet. Fails while it has a problem.
 pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
-    let reply = ask(cli, async |mut client| {
-        client.status(v1::StatusRequest {}).await
+    let reply = ask(cli, async |client| {
+        status_and_audit(client).await.map(Response::new)
     });
-    let reply = match reply {
+    let (reply, audit) = match reply {
         Ok(reply) => reply,
         Err(error) => return of_gate(cli, &Gates::alone(cli, Gates::with_routes(0), error)?),
     };
@@ -40,6 +41,7 @@ pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
     let portions = reply.limits.iter().map(|limit| (&limit.name, limit.world));
     let note = world::note_on_packet_limits(portions);
     let mut status = with_problems_of_gates(reply, &gates, || *served_version);
+    audit.inspect(|audit| status.add_audit(audit));
     for line in status.problems.iter_mut().chain(&mut status.warnings) {
         *line = cli.hint(line);
     }
@@ -65,14 +67,28 @@ pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
 
 /// Returns the state of the region in which the calls of a channel run.
 pub(super) async fn of_region(channel: Channel) -> anyhow::Result<Status> {
-    let reply = admin_on(channel.clone()).status(v1::StatusRequest {}).await;
-    let reply = reply.map_err(ClientError::from)?.into_inner();
+    let replies = status_and_audit(admin_on(channel.clone())).await;
+    let (reply, audit) = replies.map_err(ClientError::from)?;
     let gates = match Gates::may_exist(&reply) {
         true => Gates::ask_on(channel, FiguresQuestion::default()).await,
         false => Gates::default(),
     };
     let reported = reported_version(&reply);
-    Ok(with_problems_of_gates(reply, &gates, || reported))
+    let mut status = with_problems_of_gates(reply, &gates, || reported);
+    audit.inspect(|audit| status.add_audit(audit));
+    Ok(status)
+}
+
+/// Returns the state of a fleet, and its protection. A host alone and a daemon of release 0.8.0 have no audit.
+async fn status_and_audit(
+    mut client: Client,
+) -> Result<(v1::StatusReply, Option<v1::AuditReply>), tonic::Status> {
+    let mut auditor = client.clone();
+    let (reply, audit) = tokio::join!(
+        client.status(v1::StatusRequest {}),
+        auditor.audit(v1::AuditRequest {})
+    );
+    Ok((reply?.into_inner(), audit.ok().map(Response::into_inner)))
 }
 
 /// Returns the version of the requests file. Older daemons do not report it, and a node does not serve one that it

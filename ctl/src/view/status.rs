@@ -10,6 +10,7 @@ use super::{
     health,
     lists::ListProblems,
     problems,
+    security::{self, Security},
 };
 
 /// `weir status`.
@@ -36,6 +37,8 @@ pub(crate) struct Status {
     pub(crate) requests_version: Option<u64>,
     /// The identity of the fleet; `None` on a host alone.
     pub(crate) fleet_id: Option<String>,
+    /// The protection of the fleet; `None` on a host alone.
+    pub(crate) security: Option<Security>,
 }
 
 /// An interface that Weir is to protect.
@@ -150,6 +153,7 @@ impl Status {
         Self {
             lists,
             problems,
+            security: None,
             warnings: [problems::of_limits(&reply), health::warnings(&reply, now_s)].concat(),
             requests_version: reply.requests_version.filter(|version| *version > 0),
             fleet_id: Some(reply.fleet_id).filter(|id| !id.is_empty()),
@@ -169,6 +173,13 @@ impl Status {
             trial: reply.trial.map(Trial::of),
             interfaces: reply.interfaces.into_iter().map(Into::into).collect(),
         }
+    }
+
+    /// Adds the protection of the fleet, with its problem and its warning.
+    pub(crate) fn add_audit(&mut self, reply: &v1::AuditReply) {
+        self.security = Some(reply.into());
+        self.problems.extend(security::problem(reply));
+        self.warnings.extend(security::warning(reply));
     }
 }
 

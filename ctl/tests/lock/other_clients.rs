@@ -28,6 +28,7 @@ fn kazoo(fleet: &Fleet, arguments: &[&str]) -> Command {
     let mut python = Command::new("/usr/bin/python3");
     python.arg(format!("{CLIENTS}/kazoo_lock.py"));
     python.arg(fleet.zookeeper.connect_string()).args(arguments);
+    python.env("LOGIN", weir_testkit::login(weir_testkit::SECRET, "test"));
     python
 }
 

@@ -100,7 +100,7 @@ fn an_old_daemon_performs_no_command_for_a_region() {
 
 #[test]
 fn commands_run_in_the_source_or_in_the_named_region() {
-    let mut world = World::unjoined();
+    let mut world = World::unjoined_with_certificates();
     check_joining(&world);
     world.add_node("eu");
     check_revisions(&world);

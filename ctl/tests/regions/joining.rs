@@ -22,7 +22,7 @@ limit = [{ name = "all", actions = "sms", per = "customer", rate = "900 requests
 
 #[test]
 fn a_fleet_with_other_data_and_gates_becomes_a_region() {
-    let mut world = World::unjoined();
+    let mut world = World::unjoined_with_certificates();
     let file = world.file("us", &World::PORTIONS);
     for region in ["us", "eu"] {
         world.apply(region, REQUESTS, &[]).text();

@@ -22,7 +22,7 @@ fn held(world: &World, region: &str) -> Option<u32> {
 
 #[test]
 fn a_fleet_joins_only_by_its_own_operator() {
-    let mut world = World::unjoined();
+    let mut world = World::unjoined_with_certificates();
     let file = world.file("us", &World::PORTIONS);
     world
         .apply("eu", &file, &[])
@@ -31,7 +31,14 @@ fn a_fleet_joins_only_by_its_own_operator() {
     world
         .apply("ap", &pair, &[])
         .fails_with("does not name this fleet, ap");
-    let plain = Node::start(&world.zookeeper.connect_string(), "plain", "");
+    let mut plain = Node::prepare(&world.zookeeper.connect_string(), "plain", "");
+    let settings = fs::read_to_string(plain.path("node.toml")).unwrap();
+    fs::write(
+        plain.path("node.toml"),
+        format!("insecure = true\n{settings}"),
+    )
+    .unwrap();
+    plain.restart();
     plain.wait_until_ready();
     fs::write(
         plain.path("regions.toml"),
@@ -39,7 +46,7 @@ fn a_fleet_joins_only_by_its_own_operator() {
     )
     .unwrap();
     Ran::of(plain.weir(&["apply"]).arg(plain.path("regions.toml")))
-        .fails_with("`[grpc] tls` is off");
+        .fails_with("this node is insecure");
 
     world
         .apply("us", &file, &["--powered-off", "us"])

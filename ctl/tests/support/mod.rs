@@ -232,6 +232,13 @@ impl Admin for Service {
         self.answer(|replies| replies.history.clone())
     }
 
+    async fn audit(
+        &self,
+        _request: Request<v1::AuditRequest>,
+    ) -> Result<Response<v1::AuditReply>, Status> {
+        Err(Status::unimplemented("as in release 0.8.0"))
+    }
+
     async fn status(
         &self,
         _request: Request<v1::StatusRequest>,

@@ -65,6 +65,10 @@ pub struct NodeConfig {
     pub interfaces: Interfaces,
     /// The directory for state that survives a reboot.
     pub state_dir: PathBuf,
+    /// The fleet's secret; `None` for the default file, which may be missing.
+    pub secret_file: Option<PathBuf>,
+    /// True if callers without a secret are accepted too.
+    pub is_insecure: bool,
     /// Traffic that passes before any limit is checked.
     pub management: Vec<ManagementEntry>,
     /// True if the file has no `management`. A limit then applies to the ports and protocols that it names.
@@ -181,7 +185,7 @@ pub struct GrpcSettings {
     pub listen: SocketAddr,
     /// The `host:port` at which other nodes reach the daemon.
     pub advertise: String,
-    /// Certificates for both sides of every connection; `None` for plain text.
+    /// Certificates for both sides of every connection; `None` to derive them from the secret.
     pub tls: Option<TlsFiles>,
 }
 

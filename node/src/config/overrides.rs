@@ -3,6 +3,7 @@
 use std::{net::SocketAddr, path::PathBuf};
 
 use clap::Args;
+use weir_tls::FleetSecret;
 
 use super::{XdpMode, address::socket_address};
 
@@ -25,6 +26,19 @@ pub struct Overrides {
     /// The directory for state that survives a reboot.
     #[arg(long, env = "WEIR_STATE_DIR", value_name = "DIR")]
     pub state_dir: Option<PathBuf>,
+    /// The file with the fleet's secret, which `weir secret new` makes.
+    #[arg(long, env = FleetSecret::VARIABLE, value_name = "FILE")]
+    pub secret_file: Option<PathBuf>,
+    /// Also accept callers without a secret, while a fleet is closed host by host.
+    #[arg(
+        long,
+        env = "WEIR_INSECURE",
+        value_name = "BOOL",
+        num_args = 0..=1,
+        default_missing_value = "true",
+        value_parser = switch
+    )]
+    pub insecure: Option<bool>,
     /// The node's name for people.
     #[arg(long, env = "WEIR_NODE_NAME", value_name = "NAME")]
     pub name: Option<String>,
@@ -56,4 +70,13 @@ pub struct Overrides {
 
 fn listen(text: &str) -> Result<SocketAddr, String> {
     socket_address(text).map_err(|complaint| complaint.to_string())
+}
+
+/// Reads a truth value. A template leaves the variable empty for `false`.
+fn switch(text: &str) -> Result<bool, &'static str> {
+    match text.trim().to_ascii_lowercase().as_str() {
+        "true" | "1" => Ok(true),
+        "false" | "0" | "" => Ok(false),
+        _ => Err("expected true or false"),
+    }
 }

@@ -46,6 +46,8 @@ pub(super) fn read(mut root: Table<'_>, host: &Host, overrides: &Overrides) -> O
         overrides.state_dir.as_ref(),
         DEFAULT_STATE_DIR,
     );
+    let secret_file = root.optional_as("secret_file", absolute_path);
+    let insecure = root.optional_as("insecure", |value| value.boolean());
     let node = node(&mut root, host, overrides);
     let admin_socket = admin_socket(&mut root, overrides);
     let coordinator = match kind {
@@ -69,6 +71,8 @@ pub(super) fn read(mut root: Table<'_>, host: &Host, overrides: &Overrides) -> O
         fleet: fleet?,
         interfaces: interfaces?,
         state_dir: state_dir?,
+        secret_file: overrides.secret_file.clone().or(secret_file?),
+        is_insecure: overrides.insecure.or(insecure?).unwrap_or(false),
         management,
         has_default_management,
         fleet_ports: management::fleet_ports(&coordination),

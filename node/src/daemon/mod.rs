@@ -26,6 +26,7 @@ mod outages;
 mod overview;
 mod rates;
 mod room;
+mod security;
 mod state_file;
 mod sums;
 mod thread_time;
@@ -630,6 +631,9 @@ impl Daemon {
             DaemonRequest::History(reply_to) => self.history(reply_to),
             DaemonRequest::Drain(request, reply_to) => self.drain(request, reply_to),
             DaemonRequest::Remove(request, reply_to) => self.remove(request, reply_to),
+            DaemonRequest::Audit(reply_to) => {
+                security::audit(self.coordination.fleet(), &self.node_info.name, reply_to);
+            }
             DaemonRequest::Status(reply_to) => {
                 let belonging = self.belonging.as_ref();
                 let requests = belonging.map(|belonging| belonging.requests.latest_version());

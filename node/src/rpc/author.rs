@@ -4,7 +4,7 @@ use tonic::{Request, Status};
 use weir_coord::zookeeper::{Author, Origin};
 use weir_model::PolicyVersion;
 use weir_proto::admin::v1;
-use weir_tls::{Identity, Peer};
+use weir_tls::{FleetSecret, Identity, Peer};
 
 use super::permission::is_forwarded;
 
@@ -44,7 +44,10 @@ fn request_author<T>(
     let identity = peer.and_then(|peer| peer.identity);
     let author = match (peer, identity) {
         (_, Some(identity)) if identity.node.is_some() && is_forwarded => named,
-        (Some(peer), Some(identity)) => Some(of_certificate(peer, identity)),
+        // A holder of the secret could certify any name.
+        (Some(peer), Some(identity)) if peer.name.as_deref() != Some(FleetSecret::OPERATOR) => {
+            Some(of_certificate(peer, identity))
+        }
         _ => named.and_then(|named| Author::claimed(named.name()).ok()),
     };
     Ok(author.as_ref().map(to_proto))

@@ -30,6 +30,8 @@ pub enum DaemonRequest {
     Drain(v1::DrainRequest, oneshot::Sender<Reply<v1::DrainReply>>),
     /// Remove a member from the fleet.
     Remove(v1::RemoveRequest, oneshot::Sender<Reply<v1::RemoveReply>>),
+    /// Audit the protection of the fleet. A host alone has none.
+    Audit(oneshot::Sender<Option<v1::AuditReply>>),
     /// Get the state of the fleet.
     Status(oneshot::Sender<Reply<v1::StatusReply>>),
     /// Get all limits with their heaviest sources.

@@ -338,6 +338,17 @@ impl Admin for AdminService {
         .await
     }
 
+    async fn audit(
+        &self,
+        request: Request<v1::AuditRequest>,
+    ) -> Result<Response<v1::AuditReply>, Status> {
+        check_permission(&request, Role::Read)?;
+        let reply = self.ask(DaemonRequest::Audit).await?;
+        reply
+            .map(Response::new)
+            .ok_or_else(|| Status::failed_precondition("this host is in no fleet"))
+    }
+
     async fn limits(
         &self,
         request: Request<v1::LimitsRequest>,

@@ -6,6 +6,7 @@ mod heap;
 mod limits_file;
 mod options;
 mod plan;
+mod protection;
 mod resources;
 mod services;
 mod signals;
@@ -32,6 +33,7 @@ use weir_system::durable;
 pub use alone::{Alone, alone};
 pub use limits_file::LimitsFile;
 pub use plan::print_plan;
+pub use protection::Protection;
 use resources::{OpenedResources, Sockets};
 use services::{
     runtime, serve_fleet, serve_gates, serve_http, serve_locally, serve_locks, serve_registries,
@@ -96,6 +98,7 @@ pub fn serve(config: &NodeConfig, commit: Commit) -> anyhow::Result<()> {
     let OpenedResources {
         state_file,
         ensemble,
+        protection,
         security,
         guard,
         sockets,
@@ -112,6 +115,7 @@ pub fn serve(config: &NodeConfig, commit: Commit) -> anyhow::Result<()> {
     loop {
         let access = Access {
             ensemble: ensemble.clone(),
+            protection: protection.clone(),
             security: security.clone(),
             guard: guard.clone(),
             sockets: sockets
@@ -136,6 +140,7 @@ pub fn serve(config: &NodeConfig, commit: Commit) -> anyhow::Result<()> {
 /// The connections of a daemon to the outside.
 struct Access {
     ensemble: Option<zookeeper::Settings>,
+    protection: Protection,
     security: Security,
     guard: AccessSettings,
     sockets: Sockets,
@@ -255,6 +260,7 @@ async fn run(
     };
     let Access {
         ensemble,
+        protection,
         security,
         guard,
         sockets,
@@ -370,11 +376,11 @@ async fn run(
     let (node_info, coordination, events, inbound) = match fleet {
         (Coordinator::ZooKeeper(settings), Some((zookeeper, events)), Some(listener)) => {
             let grpc = &settings.grpc;
-            if !security.is_authenticated() {
+            if protection.is_insecure {
                 warn!(
                     listen = %grpc.listen,
-                    "everyone who can reach this address can read and change the fleet's limits, and report \
-                     as any node: set `[grpc] tls`, or restrict it to a management network"
+                    "this node is insecure: callers without the secret may be able to read and change the fleet, \
+                     here or in ZooKeeper; remove `insecure` once every host has the secret"
                 );
             }
             if settings.has_old_commit {

@@ -8,10 +8,11 @@ use weir_console::access::MIN_TOKEN_BYTES;
 use weir_coord::{grpc::Security, zookeeper};
 use weir_loader::{Dataplane, LoadOptions};
 use weir_model::NodeId;
-use weir_tls::{Credentials, NamedServers, SecretFile};
+use weir_tls::{Credentials, NamedServers, SecretFile, issue::Subject};
 
 use super::{
     options::{load_options, owner, scope},
+    protection::Protection,
     systemd::NeedsOperator,
 };
 use crate::{
@@ -33,6 +34,7 @@ pub(super) struct OpenedResources {
     pub(super) state_file: StateFile,
     /// `None` with the embedded coordinator.
     pub(super) ensemble: Option<zookeeper::Settings>,
+    pub(super) protection: Protection,
     /// The security of connections to other nodes.
     pub(super) security: Security,
     /// The access settings for HTTP.
@@ -47,10 +49,11 @@ pub(super) struct OpenedResources {
 impl OpenedResources {
     /// Opens all resources for a daemon that will run as `user`.
     pub(super) fn new(config: &NodeConfig, user: &Unprivileged) -> anyhow::Result<Self> {
+        let protection = Protection::read(config).context(NeedsOperator)?;
         let mut state_file = state_file(&config.state_dir, config.node.id, &config.fleet, user)?;
         // Steps that change nothing come first.
-        let ensemble = ensemble_settings(config, user).context(NeedsOperator)?;
-        let security = security(config, user).context(NeedsOperator)?;
+        let ensemble = ensemble_settings(config, &protection, user).context(NeedsOperator)?;
+        let security = security(config, &protection, user).context(NeedsOperator)?;
         let guard = guard(config, user).context(NeedsOperator)?;
         let sockets = Sockets::bind(config, user)?;
         let unlink = [
@@ -81,6 +84,7 @@ impl OpenedResources {
         Ok(Self {
             state_file,
             ensemble,
+            protection,
             security,
             guard,
             sockets,
@@ -189,6 +193,7 @@ impl Sockets {
 /// Returns the settings for ZooKeeper; `None` with the embedded coordinator.
 fn ensemble_settings(
     config: &NodeConfig,
+    protection: &Protection,
     user: &Unprivileged,
 ) -> anyhow::Result<Option<zookeeper::Settings>> {
     let Coordinator::ZooKeeper(fleet) = &config.coordinator else {
@@ -196,7 +201,11 @@ fn ensemble_settings(
     };
     let ensemble = &fleet.zookeeper;
     let mut settings = zookeeper::Settings::new(&ensemble.servers, &config.fleet)?
-        .with_session_timeout(ensemble.session_timeout);
+        .with_session_timeout(ensemble.session_timeout)
+        .with_safeguards(protection.safeguards(fleet));
+    if let Some(secret) = &protection.secret {
+        settings = settings.with_secret(secret);
+    }
     if let Some(files) = &ensemble.tls {
         let tls = NamedServers::load(files.clone()).context("[zookeeper] tls")?;
         warn_about_unreadable_files(user, || tls.unreadable())?;
@@ -213,12 +222,24 @@ fn ensemble_settings(
 }
 
 /// Returns the certificates for connections to other nodes.
-fn security(config: &NodeConfig, user: &Unprivileged) -> anyhow::Result<Security> {
+fn security(
+    config: &NodeConfig,
+    protection: &Protection,
+    user: &Unprivileged,
+) -> anyhow::Result<Security> {
     let Coordinator::ZooKeeper(fleet) = &config.coordinator else {
         return Ok(Security::Plain);
     };
     let Some(files) = &fleet.grpc.tls else {
-        return Ok(Security::Plain);
+        let Some(secret) = &protection.secret else {
+            return Ok(Security::Plain);
+        };
+        let node = &config.node;
+        let credentials = Credentials::derive(secret, Subject::Node(node.id), &node.name)?;
+        return Ok(match protection.is_insecure {
+            true => Security::Optional(credentials),
+            false => Security::Tls(credentials),
+        });
     };
     let credentials = Credentials::load(files.clone()).context("[grpc] tls")?;
     let (own, shown) = (config.node.id, credentials.identity().node);

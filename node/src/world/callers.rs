@@ -15,7 +15,7 @@ pub(crate) fn check_node<T>(request: &Request<T>) -> Result<(), Status> {
     match peer.and_then(|peer| peer.identity?.node) {
         Some(_) => Ok(()),
         None => Err(Status::permission_denied(
-            "links between regions need `[grpc] tls`, and the certificate of a node",
+            "links between regions need TLS, and the certificate of a node",
         )),
     }
 }

@@ -69,6 +69,7 @@ impl Host {
         // After start-up the daemon runs as another user, who needs access to its state.
         let open = fs::Permissions::from_mode(0o755);
         fs::set_permissions(host.directory.path(), open).unwrap();
+        weir_testkit::write_secret(host.directory.path());
         ip(&["netns", "add", &host.namespace]);
         ip(&["-n", &host.namespace, "link", "set", "lo", "up"]);
         host.add_interface();
@@ -196,6 +197,7 @@ impl Host {
     pub fn command_within(&self, wrapper: &[&str]) -> Command {
         let mut command = self.enter();
         command.args(wrapper).arg(env!("CARGO_BIN_EXE_weir-node"));
+        command.env("WEIR_SECRET_FILE", self.path("fleet.secret"));
         command
     }
 
@@ -238,6 +240,7 @@ impl Host {
         command
             .args(["--bounding-set=-all", "--inh-caps=-all"])
             .arg(env!("CARGO_BIN_EXE_weir-node"))
+            .env("WEIR_SECRET_FILE", self.path("fleet.secret"))
             .args(arguments);
         Ran::of(&mut command)
     }

@@ -143,6 +143,7 @@ impl Secured {
         let config = self.path(&format!("{}.toml", name(daemon)));
         let mut command = self.host.command(&["--config", config.to_str().unwrap()]);
         command.env("RUST_LOG", self.filter);
+        command.env_remove("WEIR_SECRET_FILE");
         self.host
             .start_logged(command, &format!("{}.log", name(daemon)))
     }

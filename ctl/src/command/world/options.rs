@@ -20,6 +20,7 @@ pub(in crate::command) fn misuse_of_region(cli: &Cli) -> Option<String> {
         )),
         Command::Check { .. }
         | Command::Usage(_)
+        | Command::Secret(_)
         | Command::Cert(_)
         | Command::Key(Keys { file: Some(_), .. })
         | Command::Customer(Customers { file: Some(_), .. })

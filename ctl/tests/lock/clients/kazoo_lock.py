@@ -1,7 +1,9 @@
 """SERVERS PATH mutex MILLISECONDS: takes a lock in time, and holds it until standard input ends.
 SERVERS PATH count STEPS FILE: once standard input ends, increments the number in a file under the lock.
+The variable LOGIN has USER:PASSWORD.
 """
 
+import os
 import sys
 import time
 from pathlib import Path
@@ -19,7 +21,7 @@ class CuratorLock(Lock):
 
 
 servers, path, mode, number, *files = sys.argv[1:]
-client = KazooClient(servers)
+client = KazooClient(servers, auth_data=[("digest", os.environ["LOGIN"])])
 client.start(timeout=60)
 lock = client.Lock(path, extra_lock_patterns=("-lock-",))
 if mode == "count":

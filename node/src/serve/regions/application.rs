@@ -63,7 +63,7 @@ impl<'a> Application<'a> {
         }
         if !self.world.security().is_authenticated() {
             return Err(Status::failed_precondition(
-                "`[grpc] tls` is off, but links between regions need it; give all nodes of the world certificates of one CA",
+                "this node is insecure, but links between regions need TLS; give all nodes of the world one secret, and remove `insecure`",
             ));
         }
         let member = stored
