@@ -8,6 +8,7 @@ mod quotas;
 mod scenarios;
 mod servers;
 mod speed;
+mod tls;
 
 use std::{process::ExitCode, time::Duration};
 
@@ -45,6 +46,8 @@ struct Arguments {
 enum Part {
     /// Decisions for each CPU second and latency, beside the rivals: about a minute
     Speed,
+    /// CPU time of a call whose counter another server owns, with TLS and in plain text: about a minute
+    Tls,
     /// Three servers behind real Envoys: accuracy, killed owner, rolling restart; two minutes
     Envoy,
     /// Daily quotas behind real Envoys, while a server is killed or hangs and while all restart; a minute
@@ -78,6 +81,7 @@ async fn run(arguments: &Arguments) -> Result<bool> {
                 )
                 .await?
             }
+            Part::Tls => report.checks.extend(tls::run(programs).await?),
             Part::Envoy => report
                 .checks
                 .extend(scenarios::behind_envoys(programs).await?),

@@ -97,6 +97,16 @@ pub(crate) struct Servers {
 impl Servers {
     /// Starts Weir's servers with default settings, and waits until all are linked.
     pub(crate) async fn weir(program: &Path, count: usize, limits: &[Limit]) -> Result<Self> {
+        Self::weir_with(program, count, limits, &[]).await
+    }
+
+    /// Like [`Self::weir`], with further variables.
+    pub(crate) async fn weir_with(
+        program: &Path,
+        count: usize,
+        limits: &[Limit],
+        variables: &[(&str, &str)],
+    ) -> Result<Self> {
         let files = TempDir::new()?;
         let mut text = format!("domain: {DOMAIN}\ndescriptors:\n");
         for (key, unit, requests) in limits {
@@ -123,7 +133,8 @@ impl Servers {
                 .env("USE_STATSD", "false");
             server
                 .env("WEIR_PEERS", peers.join(","))
-                .env("WEIR_PEERS_LISTEN", &peers[index]);
+                .env("WEIR_PEERS_LISTEN", &peers[index])
+                .envs(variables.iter().copied());
             server
         };
         let commands = (0..count).map(server).collect();

@@ -25,11 +25,11 @@ const KEYS: [usize; 2] = [1, 100_000];
 const CONNECTIONS: usize = 8;
 const CALLS_PER_CONNECTION: usize = 32;
 /// The paced load, on one connection.
-const PACED_PER_S: u32 = 5_000;
+pub(crate) const PACED_PER_S: u32 = 5_000;
 /// The servers take turns this often, and each figure is the median.
 const ROUNDS: usize = 5;
 /// A prime by which calls step through the keys, so that neighbours in time are not in memory.
-const KEY_STEP: usize = 7_919;
+pub(crate) const KEY_STEP: usize = 7_919;
 
 const WEIR: &str = "weir";
 /// Three linked servers, of which one receives all calls: two of three keys need a hop.
@@ -156,7 +156,7 @@ pub(crate) async fn flood(
 }
 
 /// Floods with the keys that follow those of `first` earlier calls.
-async fn flood_from(
+pub(crate) async fn flood_from(
     first: usize,
     servers: &Servers,
     keys: usize,
