@@ -296,7 +296,7 @@ pub(crate) enum Command {
                       weir gate --to 9000 --rate 10r/s --print > edge.toml\n  \
                       weir gate edge.toml\n  \
                       weir gate edge.toml --listen [::]:8080\n  \
-                      WEIR_PEERS=gate-1:7947,gate-2:7947 weir gate edge.toml   share limits with other gates\n\n\
+                      WEIR_PEERS=gate-1:7947,gate-2:7947 weir gate edge.toml   share limits with gates that have the same secret\n\n\
                       It prints the address of its console, which shows the traffic.\n\n\
         If the file has an [[action]] at the start, applications can call 127.0.0.1:9603 with a Redis \
                       client, and 127.0.0.1:9602 over HTTP. A [[flag]] opens the second port too. \

@@ -63,7 +63,11 @@ impl RunningGate {
 
     /// Returns the reason why the gate should get no requests now, if there is one.
     pub(crate) fn obstacle(&self) -> Option<&'static str> {
-        self.own_obstacle().or_else(|| self.counting.handicap())
+        let own = self
+            .counting
+            .lack_of_protection()
+            .or_else(|| self.own_obstacle());
+        own.or_else(|| self.counting.handicap())
     }
 
     /// Returns an obstacle that does not follow from a comparison with other gates.

@@ -203,10 +203,10 @@ impl Acceptor {
     }
 
     /// Logs the reason of a refusal. Warnings are limited, so that a persistent client cannot fill
-    /// the log.
+    /// the log. A client that has given up by itself gets none.
     fn log_refusal(&self, address: SocketAddr, error: &io::Error) {
         let reason = explain(error);
-        if self.refusals.is_due() {
+        if error.kind() != io::ErrorKind::UnexpectedEof && self.refusals.is_due() {
             warn!(%address, reason, "refused a connection");
         } else {
             debug!(%address, reason, "refused a connection");

@@ -53,18 +53,36 @@ where
         let open = open.clone();
         let security = security.clone();
         async move {
-            if let Some(credentials) = security.credentials() {
-                let stream = open();
-                match handshake(stream.await?, credentials, expected).await {
-                    Err(error) if !security.is_authenticated() && is_plain_text(&error) => {}
-                    secured => return Ok(TokioIo::new(Either::Left(secured?))),
-                }
-            }
-            let stream = open();
-            io::Result::Ok(TokioIo::new(Either::Right(stream.await?)))
+            let (stream, _) = secure(open, &security, expected).await?;
+            io::Result::Ok(TokioIo::new(stream))
         }
     });
     endpoint.connect_with_connector(connector).await
+}
+
+/// Opens a stream as [`connect_through`] does. Returns it, and true if the peer has shown a certificate.
+///
+/// # Errors
+///
+/// If the peer is unreachable, or is not the `expected` one.
+pub async fn secure<S, F>(
+    open: impl Fn() -> F,
+    security: &Security,
+    expected: Expected,
+) -> io::Result<(Either<TlsStream<S>, S>, bool)>
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+    F: Future<Output = io::Result<S>>,
+{
+    if let Some(credentials) = security.credentials() {
+        let stream = open();
+        match handshake(stream.await?, credentials, expected).await {
+            Err(error) if !security.is_authenticated() && is_plain_text(&error) => {}
+            secured => return Ok((Either::Left(secured?), true)),
+        }
+    }
+    let stream = open();
+    Ok((Either::Right(stream.await?), false))
 }
 
 /// Like [`connect`], over a stream that is open already. It never falls back to plain text, and the channel fails for

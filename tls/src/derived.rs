@@ -38,18 +38,43 @@ impl FleetSecret {
             key: key.serialize_der(),
         })
     }
+
+    /// Like [`Self::issue`], for a host that also has to reach those with only the secret `other`. It trusts both
+    /// secrets, and the authority of `other` vouches for this one.
+    ///
+    /// # Errors
+    ///
+    /// If the system has no random numbers.
+    pub fn issue_beside(
+        &self,
+        other: &Self,
+        subject: Subject,
+        name: &str,
+    ) -> Result<DerivedCertificate, IssueError> {
+        let mut issued = self.issue(subject, name)?;
+        let voucher = authority(&other.first)?;
+        let (params, key) = parts_of_authority(&self.first)?;
+        let vouched = params.signed_by(&key, &voucher)?;
+        issued.chain.push(vouched.der().to_vec());
+        issued.authorities.push(voucher.der().to_vec());
+        Ok(issued)
+    }
 }
 
 /// Returns the same authority on every host.
 fn authority(line: &Line) -> Result<CertifiedIssuer<'static, KeyPair>, IssueError> {
+    let (params, key) = parts_of_authority(line)?;
+    Ok(CertifiedIssuer::self_signed(params, key)?)
+}
+
+fn parts_of_authority(line: &Line) -> Result<(CertificateParams, KeyPair), IssueError> {
     let key = Ed25519KeyPair::from_seed_unchecked(&line.authority_seed())
         .ok()
         .and_then(|key| key.to_pkcs8v1().ok())
         .ok_or(rcgen::Error::CouldNotParseKeyPair)?;
     let name = format!("Weir secret {}", line.fingerprint());
     let params = timeless(params_of_authority(&name));
-    let key = KeyPair::try_from(key.as_ref())?;
-    Ok(CertifiedIssuer::self_signed(params, key)?)
+    Ok((params, KeyPair::try_from(key.as_ref())?))
 }
 
 /// Makes a certificate valid at any reading of a wall clock. RFC 5280 reserves the year 9999 for that.

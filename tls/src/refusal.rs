@@ -90,10 +90,10 @@ fn explain_io(error: &io::Error) -> String {
 pub(crate) fn name_other_secret(error: io::Error) -> io::Error {
     let reason = match tls_error(&error) {
         Some(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
-            "the secret differs, or the other side has certificates of its own: give both the same secret file"
+            "the secret differs, or the other side has certificates of its own: give both the same secret"
         }
         Some(Error::AlertReceived(AlertDescription::UnknownCA)) => {
-            "the secret differs, so the other side refuses this one: give both the same secret file"
+            "the secret differs, so the other side refuses this one: give both the same secret"
         }
         _ => return error,
     };

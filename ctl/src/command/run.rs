@@ -5,6 +5,8 @@ use std::{
     process::{Command, ExitCode},
 };
 
+use weir_tls::FleetSecret;
+
 use super::{WRONG_USAGE, print_json, quick_start};
 use crate::{
     address::Address,
@@ -67,6 +69,9 @@ pub(super) fn gate(cli: &Cli, arguments: &Gate) -> anyhow::Result<ExitCode> {
     }
     if let Some(file) = &arguments.config {
         command.arg("--config").arg(file);
+    }
+    if let Some(file) = &cli.certificates.secret_file {
+        command.env(FleetSecret::VARIABLE, file);
     }
     Err(replace(cli, &mut command))
 }

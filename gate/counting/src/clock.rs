@@ -1,7 +1,6 @@
 //! The clocks of the counters. A wrong wall clock would end windows early, so the fleet's median replaces it.
 
 use std::{
-    path::Path,
     sync::atomic::{AtomicI64, Ordering::Relaxed},
     time::Duration,
 };
@@ -9,7 +8,7 @@ use std::{
 use nix::time::ClockId;
 use weir_gate_core::Time;
 use weir_model::health::{FleetClock, boot_unix_ms};
-use weir_node_client::introduce;
+use weir_proto::gate::v1::Host;
 use weir_system::unix_time;
 
 /// The value of [`MEDIAN`] while there is none.
@@ -36,9 +35,9 @@ pub(crate) fn set_median(boot_unix_ms: Option<i64>) {
     MEDIAN.store(boot_unix_ms.unwrap_or(NO_MEDIAN), Relaxed);
 }
 
-/// Takes the median from the node, if that runs and has one.
-pub(crate) async fn ask_node(socket: &Path) {
-    if let Some(median) = introduce(socket).await.and_then(|host| host.median_unix_ms) {
+/// Takes the median from a message of the node, if that has one.
+pub(crate) fn follow_node(host: &Host) {
+    if let Some(median) = host.median_unix_ms {
         set_median(Some(boot_unix_ms(
             Duration::from_millis(median),
             now().monotonic,

@@ -22,7 +22,10 @@ use crate::{
     PerLimit, clock,
     membership::{Membership, Stage, unreached_owners},
     metrics::{self, Metric},
-    peers::hub::{Hub, Waiting},
+    peers::{
+        hub::{Hub, Waiting},
+        port::UNPROTECTED,
+    },
     region::Region,
     settings::{Settings, StartError},
 };
@@ -202,6 +205,13 @@ impl Counting {
     /// Returns once the host has left the fleet to which these counters belong.
     pub async fn departure(&self) {
         self.0.membership.departure.notified().await;
+    }
+
+    /// Returns the remedy while this gate stays out of its fleet, since it cannot protect its port.
+    #[must_use]
+    pub fn lack_of_protection(&self) -> Option<&'static str> {
+        let is_unprotected = self.0.membership.is_unprotected.load(Ordering::Relaxed);
+        is_unprotected.then_some(UNPROTECTED)
     }
 
     /// Returns the reason why this gate of a fleet serves worse than the others, if there is one.

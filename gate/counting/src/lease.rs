@@ -14,13 +14,12 @@ use nix::{
     libc,
 };
 use tokio::{
-    net::lookup_host,
     sync::{Notify, mpsc},
     time::{MissedTickBehavior, interval},
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming, transport::Channel};
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 use uuid::Uuid;
 use weir_gate_core::TICK;
 use weir_model::{NodeId, health::ProcessHealth, partition::GateLease};
@@ -34,7 +33,14 @@ use weir_proto::{
 };
 
 use crate::{
-    clock, gap_log::GapLog, peers::hub::Hub, settings::FleetSettings, table_follower::TableFollower,
+    clock,
+    gap_log::GapLog,
+    peers::{
+        hub::Hub,
+        port::{FleetPort, UNPROTECTED},
+    },
+    settings::FleetSettings,
+    table_follower::TableFollower,
 };
 
 /// Maximum number of reports that wait for the node. Further ones are dropped; the next one replaces them.
@@ -44,10 +50,9 @@ const MAX_WAITING_REPORTS: usize = 2;
 pub(crate) struct LeaseClient {
     pub(crate) hub: Arc<Hub>,
     pub(crate) settings: FleetSettings,
-    /// The host that the gate's certificate names.
+    /// The host that the gate's own certificate names.
     pub(crate) certified: Option<NodeId>,
-    /// The address on which it listens for other gates.
-    pub(crate) listening: SocketAddr,
+    pub(crate) port: FleetPort,
     pub(crate) follower: Arc<TableFollower>,
     /// Receives true while the node says that the host was removed.
     pub(crate) is_removed: Arc<AtomicBool>,
@@ -88,7 +93,8 @@ impl Subscriber for LeaseClient {
         }
         let node =
             NodeId(Uuid::from_slice(&host.node).map_err(|error| Status::from_error(error.into()))?);
-        let address = self.address(&host.advertise).await?;
+        let address = self.port.follow(&host).await;
+        let address = address.map_err(|error| Status::unavailable(error.to_string()))?;
         // The earlier lock stays until the new one is taken: a free lock tells the node that this process has ended.
         match self.lock() {
             Ok(file) => self.lock = Some(file),
@@ -147,7 +153,11 @@ impl Subscriber for LeaseClient {
         self.hub.with_engine(|engine, _| engine.note_lost_node());
         if let Some(reason) = new_failure.map(Status::message) {
             let socket = self.settings.socket.display();
-            warn!(%socket, reason, "no contact with the node; the lease runs out");
+            if reason == UNPROTECTED {
+                error!("this gate counts alone: {reason}");
+            } else {
+                warn!(%socket, reason, "no contact with the node; the lease runs out");
+            }
         }
     }
 }
@@ -167,24 +177,6 @@ impl LeaseClient {
             }
             self.follower.update(engine, now);
         });
-    }
-
-    /// Returns the address at which other gates reach this one. Other nodes reach its node at `of_node`.
-    async fn address(&self, of_node: &str) -> Result<SocketAddr, Status> {
-        let name = match &self.settings.advertise {
-            Some(name) => name.clone(),
-            None if !self.listening.ip().is_unspecified() => return Ok(self.listening),
-            None => {
-                let (host, _) = of_node.rsplit_once(':').unwrap_or_default();
-                format!("{host}:{}", self.listening.port())
-            }
-        };
-        let mut found = lookup_host(&name).await.into_iter().flatten();
-        // A socket for IPv4 cannot be reached over IPv6.
-        let found = found.find(|address| address.is_ipv4() || self.listening.is_ipv6());
-        found.ok_or_else(|| {
-            Status::unavailable(format!("{name} has no address; set `[peers] advertise`"))
-        })
     }
 
     /// Locks this gate's byte. The kernel frees it when the process has ended.

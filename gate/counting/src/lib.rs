@@ -8,11 +8,13 @@ mod full_log;
 mod gap_log;
 mod handle;
 mod holder;
+mod issued;
 mod lease;
 mod membership;
 mod metrics;
 mod minimum;
 mod peers;
+mod protection;
 mod records;
 mod region;
 mod seed;
@@ -25,10 +27,12 @@ pub use weir_proto::gate::v1::Level;
 pub use self::{
     admission::{Pipeline, Reservation},
     handle::{Counting, Mode},
+    issued::CERTIFICATE_COPY,
     metrics::Metric,
     region::Region,
     settings::{
-        DEFAULT_MAX_KEYS, DEFAULT_TIMEOUT, FleetSettings, PeerTlsFiles, Settings, StartError,
+        DEFAULT_MAX_KEYS, DEFAULT_TIMEOUT, FleetSettings, PeerTlsFiles, Settings, SharedPort,
+        StartError,
     },
 };
 pub use self::{disk::store::PREFIX as COUNTERS_PREFIX, metrics::write_metrics};

@@ -18,28 +18,31 @@ use tokio::{
 use tracing::warn;
 use weir_gate_core::{Engine, GateId, Phase, TICK, Time};
 use weir_model::partition::StoreId;
+use weir_node_client::introduce;
 use weir_system::random_id;
-use weir_tls::{Credentials, Security, TlsFiles};
 
 use crate::{
     clock,
     disk::{keeper::Keeper, orphans, store::Store, writer},
     full_log,
     gap_log::GapLog,
+    issued::Issued,
     lease::LeaseClient,
     peers::{
         addresses::Names,
         hub::{Hub, now},
         link::{Greeting, Links, gate_id},
-        listed, local, named, regions,
+        listed, local, named,
+        port::{self, FleetPort, PortError},
+        regions,
+        standing::Standing,
     },
+    protection::Protection,
     seed::Seed,
     settings::{FleetSettings, Settings, StartError},
     table_follower::TableFollower,
 };
 
-/// The port on which gates of a fleet listen for each other by default.
-const DEFAULT_PORT: u16 = 7947;
 /// Maximum time in which a stopping server hands over no partition. Counters that are left then are lost.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time in which a stopping server still passes on requests that were on their way to it.
@@ -75,6 +78,8 @@ pub(crate) struct Membership {
     pub(crate) stage: watch::Receiver<Stage>,
     /// True while the node says that the host was removed from the fleet.
     pub(crate) is_removed: Arc<AtomicBool>,
+    /// True while the port of a gate in a fleet stays closed for lack of a certificate.
+    pub(crate) is_unprotected: Arc<AtomicBool>,
     /// Is notified if the host has left the fleet of this gate's files.
     pub(crate) departure: Arc<Notify>,
     /// The file of counters, in a fleet.
@@ -113,16 +118,9 @@ impl Membership {
         let links = Links::new(hub.clone(), greeting, settings.timeout);
         if !settings.peers.is_empty() {
             let names = Names::parse(&settings.peers)?;
-            let (shared, security) = (shared_listener(settings)?, security(settings)?);
+            let shared = shared_listener(settings)?;
             let is_restarting = hub.statistics().keys_copied > 0;
-            let joining = listed::join(
-                settings,
-                names,
-                shared,
-                (links, security),
-                is_restarting,
-                &mut tasks,
-            );
+            let joining = listed::join(settings, names, shared, links, is_restarting, &mut tasks);
             accepting = Some(joining.await?);
         } else if let Some(directory) = directory {
             // A gate alone is exact, and a block in its file would stay spent.
@@ -140,6 +138,7 @@ impl Membership {
             seed: Arc::new(ArcSwap::from_pointee(seed)),
             stage: watch::channel(Stage::Ready).1,
             is_removed: Arc::default(),
+            is_unprotected: Arc::default(),
             departure: Arc::default(),
             file: None,
             keeper,
@@ -151,21 +150,16 @@ impl Membership {
 
     /// Returns at once. The gate enforces whole limits by itself until its first table arrives.
     async fn in_fleet(settings: &Settings, fleet: &FleetSettings) -> Result<Self, StartError> {
-        let security = security(settings)?;
-        let certified = match &security {
-            Security::Tls(credentials) | Security::Optional(credentials) => {
-                credentials.identity().gate
-            }
-            Security::Plain => None,
+        let mut tasks = JoinSet::new();
+        let issued = Issued::start(settings, fleet, &mut tasks)?;
+        let protection = issued.subscribe();
+        // The node may issue its certificate later, so only an own one can be part of the gate's number.
+        let certified = match &*protection.borrow() {
+            Protection::Own(credentials) => credentials.identity().gate,
+            _ => None,
         };
-        let address = settings
-            .listen
-            .unwrap_or((Ipv6Addr::UNSPECIFIED, DEFAULT_PORT).into());
-        let failed = |source| StartError::Listen { address, source };
-        let listener = match shared_listener(settings)? {
-            Some(listener) => listener,
-            None => TcpListener::bind(address).await.map_err(failed)?,
-        };
+        let mut port = FleetPort::new(settings, fleet, issued);
+        let (sockets, is_unprotected) = (port.subscribe(), port.is_unprotected.clone());
         // The table has the real seed, so this check only keeps servers without a fleet out.
         let seed = Seed::of_fleet([0; 2]);
         let greeting = Greeting {
@@ -174,8 +168,14 @@ impl Membership {
             is_in_fleet: true,
         };
         let me = gate_id(greeting.number, certified);
-        // A wrong clock would end the windows in the file.
-        clock::ask_node(&fleet.socket).await;
+        if let Some(host) = introduce(&fleet.socket).await {
+            // A wrong clock would end the windows in the file.
+            clock::follow_node(&host);
+            // The stream of leases repeats the other failures, and logs them.
+            if let Err(PortError::Listen(error)) = port.follow(&host).await {
+                return Err(error);
+            }
+        }
         let (mut store, saved) = Store::open(&fleet.state_dir, StoreId(random_id()), now().unix);
         let mut engine = Engine::in_fleet(me, settings.max_keys, store.id, saved, now());
         engine.set_saved_table(store.table().cloned());
@@ -196,16 +196,18 @@ impl Membership {
             hub: hub.clone(),
             settings: fleet.clone(),
             certified,
-            listening: listener.local_addr().map_err(failed)?,
+            port,
             follower: follower.clone(),
             is_removed: is_removed.clone(),
             departure: departure.clone(),
             gap_log,
             lock: None,
         };
-        let links = Links::new(hub.clone(), greeting, settings.timeout);
+        let links = Links::new(hub.clone(), greeting, settings.timeout).within(Standing {
+            protection: protection.clone(),
+            named: named_gates.clone(),
+        });
         let (progress, stage) = watch::channel(Stage::Starting);
-        let mut tasks = JoinSet::new();
         tasks.spawn(tick(hub.clone(), Some(follower)));
         tasks.spawn(full_log::run(hub.clone(), settings.max_keys));
         tasks.spawn(client.run());
@@ -213,7 +215,7 @@ impl Membership {
         tasks.spawn(orphans::follow(fleet.state_dir.clone(), own, hub.clone()));
         tasks.spawn(named::run(
             links.clone(),
-            security.clone(),
+            protection.clone(),
             fleet.socket.clone(),
             named_gates,
         ));
@@ -222,13 +224,14 @@ impl Membership {
         let accepting = Some(tasks.spawn(async move {
             // An earlier process may share the listener. Until this one accepts, its address leads there.
             let _ = started.wait_for(|stage| *stage >= Stage::Linking).await;
-            links.serve(listener, security).await;
+            port::serve(links, sockets, protection).await;
         }));
         Ok(Self {
             hub,
             seed,
             stage,
             is_removed,
+            is_unprotected,
             departure,
             file,
             keeper: None,
@@ -346,49 +349,12 @@ fn shared_listener(settings: &Settings) -> Result<Option<TcpListener>, StartErro
     let Some(shared) = &settings.listener else {
         return Ok(None);
     };
-    let listener = shared
-        .set_nonblocking(true)
-        .and_then(|()| TcpListener::from_std(shared.try_clone()?));
-    listener.map(Some).map_err(|source| {
+    port::register(shared).map(Some).map_err(|source| {
         let address = shared
             .local_addr()
             .unwrap_or(SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)));
         StartError::Listen { address, source }
     })
-}
-
-fn security(settings: &Settings) -> Result<Security, StartError> {
-    let is_in_fleet = settings.fleet.is_some();
-    let Some(files) = settings.tls.clone() else {
-        let remedy = match settings.listener {
-            Some(_) => "[peers.tls]",
-            None => "WEIR_PEERS_TLS_CACERT, WEIR_PEERS_TLS_CERT and WEIR_PEERS_TLS_KEY",
-        };
-        warn!(
-            "the servers talk in plain text, and whoever reaches their port can change counters; set {remedy}"
-        );
-        return Ok(Security::Plain);
-    };
-    let load = if is_in_fleet {
-        Credentials::load
-    } else {
-        Credentials::load_unnamed
-    };
-    let credentials = load(TlsFiles {
-        ca: Some(files.ca),
-        certificate: files.certificate.clone(),
-        key: files.key,
-    })?;
-    if is_in_fleet && credentials.identity().gate.is_none() {
-        return Err(StartError::NotAGate(files.certificate));
-    }
-    if let Err(reason) = credentials.check_own() {
-        warn!(
-            reason,
-            "the other servers will refuse this server's certificate"
-        );
-    }
-    Ok(Security::Tls(credentials.announced_as("peers")))
 }
 
 async fn tick(hub: Arc<Hub>, follower: Option<Arc<TableFollower>>) {

@@ -2,18 +2,26 @@
 
 use std::{
     io,
-    net::{SocketAddr, TcpListener},
+    net::{SocketAddr, TcpListener, ToSocketAddrs as _},
     path::PathBuf,
     sync::Arc,
     time::Duration,
 };
 
 use thiserror::Error;
+use tokio::sync::watch;
+use weir_tls::FleetSecret;
+
+use crate::protection::{Protection, is_local};
 
 /// Default of [`Settings::max_keys`].
 pub const DEFAULT_MAX_KEYS: usize = 1_000_000;
 /// Default of [`Settings::timeout`]: half of the time that Envoy waits by default.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_millis(10);
+
+/// The socket on which a gate of a fleet listens for other gates, while it has one. The counters open and close it, and
+/// a reload passes it on.
+pub type SharedPort = watch::Sender<Option<Arc<TcpListener>>>;
 
 /// Settings of a server's counters.
 #[derive(Clone)]
@@ -28,10 +36,14 @@ pub struct Settings {
     pub fleet: Option<FleetSettings>,
     /// The directory in which a server without a fleet keeps its counters. Default: none.
     pub directory: Option<PathBuf>,
-    /// Files for mutual TLS. Without them the servers talk in plain text.
+    /// Files for mutual TLS. They have priority over all secrets.
     pub tls: Option<PeerTlsFiles>,
-    /// The seed of all keys; equal on all servers.
+    /// The seed of all keys; equal on all servers. Without a secret file it also gives TLS.
     pub secret: Option<String>,
+    /// The secret that gives TLS to a server with `peers`. Default: [`FleetSecret::DEFAULT_PATH`], if it exists.
+    pub secret_file: Option<PathBuf>,
+    /// True if a server without `tls` also uses plain text.
+    pub is_insecure: bool,
     /// Maximum number of keys of one limit on this server. All limits together may have twice as many.
     pub max_keys: usize,
     /// Maximum time that a request waits for owners. After it this server decides by its share.
@@ -48,9 +60,30 @@ impl Default for Settings {
             directory: None,
             tls: None,
             secret: None,
+            secret_file: None,
+            is_insecure: false,
             max_keys: DEFAULT_MAX_KEYS,
             timeout: DEFAULT_TIMEOUT,
         }
+    }
+}
+
+impl Settings {
+    /// Checks that a server with `peers` and without `tls` could protect its port. It looks up their names if that
+    /// matters.
+    ///
+    /// # Errors
+    ///
+    /// [`StartError::Unprotected`] or [`StartError::Secret`].
+    pub fn check_secret(&self) -> Result<(), StartError> {
+        if self.peers.is_empty() || self.tls.is_some() {
+            return Ok(());
+        }
+        let check = |is_local| Protection::of_peers(self, is_local, &mut drop).map(drop);
+        check(false).or_else(|_| {
+            let listed = (self.peers.iter()).flat_map(|name| name.trim().to_socket_addrs());
+            check(is_local(self.listen, &Vec::from_iter(listed.flatten())))
+        })
     }
 }
 
@@ -64,6 +97,8 @@ pub struct FleetSettings {
     /// The `HOST:PORT` at which other gates reach this one. Default: the address on which it listens, or else the
     /// host that its node advertises.
     pub advertise: Option<String>,
+    /// The socket for other gates, unless [`Settings::listener`] is one. It may be open already.
+    pub port: SharedPort,
     /// The latest departure of the host from a fleet that the files have followed, in milliseconds since 1970.
     pub departure_ms: u64,
     /// True if this process replaces a running one. That one serves better until this one has a lease.
@@ -90,6 +125,19 @@ pub enum StartError {
     /// A file of [`Settings::tls`] cannot be used.
     #[error(transparent)]
     Tls(#[from] weir_tls::TlsError),
+    /// The secret file cannot be used.
+    #[error(
+        "the secret for the other servers cannot be used: {}{}", .0, advice_on_secret(.0)
+    )]
+    Secret(weir_tls::TlsError),
+    /// Other hosts could reach the port, and the server has nothing by which it knows its peers.
+    #[error(
+        "servers that share counters beyond loopback need a secret, since anyone who reaches their port could change \
+         counters; make one with `weir secret new`, and copy it to {} on each, or name it in WEIR_SECRET_FILE. \
+         WEIR_PEERS_SECRET or certificates also work. During an upgrade, set WEIR_INSECURE=true",
+        FleetSecret::DEFAULT_PATH
+    )]
+    Unprotected,
     /// The certificate is not that of a gate.
     #[error(
         "{0} is not a gate's certificate: it needs the URI name `weir:gate:UUID`; `weir cert gate` makes one"
@@ -103,4 +151,13 @@ pub enum StartError {
         /// The system's error.
         source: io::Error,
     },
+}
+
+const fn advice_on_secret(error: &weir_tls::TlsError) -> &'static str {
+    match error {
+        weir_tls::TlsError::Unreadable { .. } => {
+            "; set WEIR_SECRET_FILE to a copy that this user can read, or make the first one with `weir secret new`"
+        }
+        _ => "",
+    }
 }

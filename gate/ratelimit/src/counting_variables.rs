@@ -1,6 +1,7 @@
 //! The variables of the counters and of the other servers.
 
 use weir_counting::PeerTlsFiles;
+use weir_tls::FleetSecret;
 
 use crate::variables::{Result, Variables};
 
@@ -25,6 +26,8 @@ pub(crate) fn read(variables: &Variables) -> Result<weir_counting::Settings> {
         fleet: None,
         directory: variables.text("WEIR_STATE_DIR").map(Into::into),
         secret: variables.text("WEIR_PEERS_SECRET").map(str::to_owned),
+        secret_file: variables.path(FleetSecret::VARIABLE),
+        is_insecure: variables.flag("WEIR_INSECURE", false)?,
         max_keys: max_keys.unwrap_or(defaults.max_keys),
         timeout: variables.interval("WEIR_PEERS_TIMEOUT", defaults.timeout)?,
     })

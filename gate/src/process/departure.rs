@@ -5,7 +5,7 @@
 use std::{fs, io, path::Path};
 
 use tracing::{error, warn};
-use weir_counting::COUNTERS_PREFIX;
+use weir_counting::{CERTIFICATE_COPY, COUNTERS_PREFIX};
 use weir_gate_experiments::SPOOL_DIRECTORY;
 use weir_node_client::introduce;
 use weir_system::{durable, other_fleet};
@@ -42,6 +42,7 @@ fn set_aside(state_dir: &Path, departure_ms: u64) -> io::Result<()> {
                 feed::COPY.file,
                 bans::COPY.file,
                 endpoints::COPY.file,
+                CERTIFICATE_COPY.file,
                 SPOOL_DIRECTORY,
             ]
             .contains(&name)

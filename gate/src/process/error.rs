@@ -3,6 +3,7 @@
 use std::{io, path::PathBuf};
 
 use thiserror::Error;
+use weir_counting::StartError as Counters;
 use weir_serving::SocketAddress;
 
 /// The reason why a gate cannot start, or go on.
@@ -60,7 +61,10 @@ impl StartError {
     pub fn needs_operator(&self) -> bool {
         match self {
             Self::TimeNamespace(_) => true,
-            Self::Listen { source, .. } => source.kind() != io::ErrorKind::AddrNotAvailable,
+            Self::Counting(Counters::Secret(_) | Counters::Unprotected) => true,
+            Self::Listen { source, .. } | Self::Counting(Counters::Listen { source, .. }) => {
+                source.kind() != io::ErrorKind::AddrNotAvailable
+            }
             Self::Proxy(weir_proxy::StartError::AccessLog { source, .. })
             | Self::UsageLog { source, .. } => source.kind() != io::ErrorKind::StorageFull,
             Self::Counting(_)

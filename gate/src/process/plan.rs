@@ -321,6 +321,17 @@ impl Plan {
         if let Err(error) = self.check_certificate() {
             add(&error);
         }
+        let counting = &self.environment.counting;
+        let is_hidden =
+            |path: &&PathBuf| checks_all && path.starts_with(SYSTEMD_CREDENTIALS) && !path.exists();
+        if let Some(path) = counting.secret_file.as_ref().filter(is_hidden) {
+            let shown = path.display();
+            problems.push(format!(
+                "warning: {shown} was not checked, since only the running gate sees it"
+            ));
+        } else if let Err(error) = counting.check_secret() {
+            add(&error);
+        }
         if checks_all {
             errors.extend(self.errors_of_secrets(problems));
         }

@@ -46,8 +46,8 @@ impl Ports {
             Port::Given(address) => Some(open(address)?),
             Port::Default(address) => open(address).inspect_err(|error| warn!("{error}")).ok(),
         };
-        let peers = peers(plan, sockets)?;
         let [api_redis, api_http] = api(plan, sockets)?;
+        let peers = peers(plan, sockets)?;
         let spare = sockets.close_unused()?;
         for Socket { address, .. } in &spare {
             warn!(%address, "the gate file does not name this socket from systemd; closing its connections");
@@ -116,10 +116,13 @@ fn api(plan: &Plan, sockets: &mut Sockets) -> Result<[Option<Socket>; 2], StartE
 }
 
 /// Opens the port for other gates: the given one, else this gate's address among the members, else the
-/// usual port on all addresses.
+/// usual port on all addresses. In a fleet the counters open the default one, on the node's address.
 fn peers(plan: &Plan, sockets: &mut Sockets) -> Result<Option<TcpListener>, StartError> {
     let counting = &plan.environment.counting;
-    if counting.peers.is_empty() && !plan.is_in_fleet() {
+    if plan.is_in_fleet() {
+        let address = counting.listen.or_else(|| sockets.inherited_on(PEERS_PORT));
+        return address.map_or(Ok(None), |address| sockets.open_for_fleet(address));
+    } else if counting.peers.is_empty() {
         return Ok(None);
     }
     let mut candidates = Vec::from_iter(counting.listen);

@@ -9,7 +9,7 @@ use std::{
     ffi::OsString,
     io::{self, IsTerminal as _, Read as _},
     os::{
-        fd::{AsFd as _, AsRawFd as _, BorrowedFd, FromRawFd as _, OwnedFd, RawFd},
+        fd::{AsFd, AsRawFd as _, BorrowedFd, FromRawFd as _, OwnedFd, RawFd},
         unix::{net, process::CommandExt as _},
     },
     path::PathBuf,
@@ -192,10 +192,17 @@ impl Inheritance {
         command.env(WAS_READY, is_ready.to_string());
         // Unlike the originals, these copies stay open in the new process.
         let mut copies = Vec::new();
+        let fleet_port = self.sockets.fleet_port.borrow().clone();
         for (name, is_from_systemd) in SOCKETS {
-            let (all, mut numbers) = (self.sockets.used.iter(), Vec::new());
-            for socket in all.filter(|socket| socket.is_from_systemd == is_from_systemd) {
-                let copy = dup(&socket.descriptor)?;
+            let used = self.sockets.used.iter();
+            let used = used.filter(|socket| socket.is_from_systemd == is_from_systemd);
+            let of_fleet = fleet_port.iter().filter(|_| !is_from_systemd);
+            let mut numbers = Vec::new();
+            for socket in used
+                .map(|one| one.descriptor.as_fd())
+                .chain(of_fleet.map(AsFd::as_fd))
+            {
+                let copy = dup(socket)?;
                 numbers.push(copy.as_raw_fd().to_string());
                 copies.push(copy);
             }

@@ -97,7 +97,7 @@ async fn serve(
     let previous = PreviousProcess::find(inheritance.predecessor);
     let reloads = ReloadSocket::open(inheritance.reload_socket.take(), &mut inheritance.sockets);
     let mut ports = Ports::open(&plan, &mut inheritance.sockets)?;
-    let parts = start_parts(&mut plan, ports.peers.take(), inheritance.predecessor).await?;
+    let parts = start_parts(&mut plan, ports.peers.take(), &inheritance).await?;
     let judging = Judging::start(parts.clone()).await;
     let set_judging = |may_judge| judging.iter().for_each(|task| task.set_judging(may_judge));
     let addresses = ports.addresses.clone();
@@ -192,8 +192,9 @@ async fn hand_over(mut applications: Servers, relay: Relay, parts: &RunningGate,
 async fn start_parts(
     plan: &mut Plan,
     peers: Option<TcpListener>,
-    predecessor: Option<Predecessor>,
+    inheritance: &Inheritance,
 ) -> Result<Arc<RunningGate>, StartError> {
+    let predecessor = inheritance.predecessor;
     let mut settings = plan.environment.counting.clone();
     settings.listener = peers.map(Arc::new);
     if plan.is_in_fleet() {
@@ -202,6 +203,7 @@ async fn start_parts(
             socket: socket.clone(),
             state_dir: state_dir.clone(),
             advertise: plan.config.advertise.clone(),
+            port: inheritance.sockets.fleet_port.clone(),
             departure_ms: match predecessor {
                 Some(_) => departure::followed(state_dir),
                 None => departure::follow(socket, state_dir).await,

@@ -15,6 +15,7 @@ use std::{
 };
 
 use nix::unistd::{Uid, User};
+use weir_counting::SharedPort;
 use weir_serving::{
     SocketAddress,
     listen::{bind_tcp, bind_unix},
@@ -78,6 +79,9 @@ impl Socket {
 pub(super) struct Sockets {
     pub unused: Vec<Socket>,
     pub used: Vec<Socket>,
+    /// The socket for the other gates of a fleet, unless it is from systemd. It is not among the used ones, since the
+    /// counters open and close it.
+    pub fleet_port: SharedPort,
     /// True if systemd has started the gate, and so can open ports for it.
     pub has_systemd: bool,
 }
@@ -86,6 +90,29 @@ impl Sockets {
     /// Returns true if an inherited socket has this address.
     pub(super) fn has(&self, address: &SocketAddress) -> bool {
         self.unused.iter().any(|socket| socket.serves(address))
+    }
+
+    /// Returns the address of an inherited socket with this port.
+    pub(super) fn inherited_on(&self, port: u16) -> Option<SocketAddr> {
+        self.unused.iter().find_map(|socket| match socket.address {
+            SocketAddress::Tcp(address) if address.port() == port => Some(address),
+            _ => None,
+        })
+    }
+
+    /// Opens the socket for the other gates of a fleet as [`Sockets::fleet_port`]. Returns one from systemd instead.
+    pub(super) fn open_for_fleet(
+        &mut self,
+        address: SocketAddr,
+    ) -> Result<Option<TcpListener>, StartError> {
+        let socket = self.open("other gates", SocketAddress::Tcp(address))?;
+        let listener = TcpListener::from(socket.descriptor);
+        if socket.is_from_systemd {
+            return Ok(Some(listener));
+        }
+        self.used.pop();
+        self.fleet_port.send_replace(Some(listener.into()));
+        Ok(None)
     }
 
     /// Returns the inherited socket with this address, or else a new one.

@@ -190,6 +190,10 @@ fn errors_have_a_place_and_a_suggestion() {
             &["remove one"],
         ),
         (
+            "peers.members = [\"192.0.2.1\"]\nrequests = \"DIR/edge.toml\"",
+            &["weir secret new", "WEIR_INSECURE"],
+        ),
+        (
             "peers.members = [\"a\"]\nhttp.listen = \"[::]:80\"",
             &["add `requests"],
         ),

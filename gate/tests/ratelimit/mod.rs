@@ -9,6 +9,7 @@ mod layouts;
 mod metrics;
 mod operation;
 mod peers;
+mod protection;
 mod reflection;
 mod state;
 pub(crate) mod support;

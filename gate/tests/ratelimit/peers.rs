@@ -55,7 +55,7 @@ async fn metrics(servers: &[Server], name: &str) -> Vec<u64> {
 }
 
 /// Waits until all servers are linked, each partition has one owner, and none moves any more.
-async fn wait_for_partitions(servers: &[Server]) {
+pub(super) async fn wait_for_partitions(servers: &[Server]) {
     let mut previous = Vec::new();
     until("the partitions are spread", async || {
         let peers = metrics(servers, "weir_peers_reachable").await;
@@ -326,13 +326,13 @@ async fn servers_link_only_with_the_same_authority_and_secret() {
                         .fold(server.with("WEIR_PEERS_SECRET", secret), certified)
                 });
         let servers = start(servers).await;
-        let [.., other_secret, stranger, plain] = &servers[..] else {
+        let [.., other_secret, stranger, seeded] = &servers[..] else {
             unreachable!("five servers");
         };
         for (server, text) in [
             (other_secret, "different secrets"),
             (stranger, "certificate"),
-            (plain, "plain text"),
+            (seeded, "certificates of its own"),
         ] {
             until(text, async || server.log().contains(text)).await;
         }

@@ -55,7 +55,7 @@ use crate::{
     requests::{LocalCopy, follow_strict_since},
     rpc::MAX_WAITING_REQUESTS,
     serve::{
-        gate::{GateRelay, Leases, Tunnels},
+        gate::{GateRelay, Leases, PortDefaults, Tunnels},
         http::{AccessSettings, Stores},
         locks::{LockHost, LocksService, keep_highest_fence},
         traffic,
@@ -451,9 +451,18 @@ async fn run(
         let discovered = serve_registries(sockets.services, ensemble, &copy, &advertise)?;
         daemon.follow_experiments(&copy);
         daemon.set_discovered(discovered.clone());
-        if let Some((listener, locks)) = sockets.gates {
+        if let (Some((listener, locks)), Coordinator::ZooKeeper(fleet)) =
+            (sockets.gates, &config.coordinator)
+        {
             let departure_ms = weir_system::other_fleet::latest_ms(&config.state_dir);
-            let leases = Leases::new(config.node.id, advertise, departure_ms, locks, tunnels);
+            let port = PortDefaults {
+                listen: fleet.grpc.listen,
+                advertise,
+                is_insecure: protection.is_insecure,
+                secret: protection.secret.clone(),
+            };
+            let leases = Leases::new(config.node.id, port, departure_ms, locks, tunnels)
+                .context("cannot issue the certificate of this host's gate")?;
             let old_gates = serve_gates(
                 listener,
                 &leases,

@@ -33,7 +33,7 @@ weir-routing: weir-model
 weir-fields: weir-model
 weir-serving:
 weir-node-client: weir-proto weir-system weir-tls
-weir-counting: weir-gate-core weir-logs weir-model weir-node-client weir-proto weir-system weir-tls
+weir-counting: weir-gate-core weir-logs weir-model weir-node-client weir-proto weir-serving weir-system weir-tls
 weir-gate-experiments: weir-experiment weir-fields weir-language weir-model weir-proto weir-system
 weir-admission: weir-counting weir-fields weir-gate-core weir-gate-experiments weir-language weir-model weir-proto weir-routing weir-system weir-traffic
 weir-proxy: weir-admission weir-counting weir-experiment weir-fields weir-gate-core weir-gate-experiments weir-language weir-model weir-routing weir-serving weir-system weir-tls weir-traffic

@@ -5,9 +5,9 @@ use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use weir_gate_core::{GateId, PARTITIONS, TICK};
-use weir_tls::Security;
 
 use super::{addresses::Names, failures::Failures, link::Links};
+use crate::protection::Protection;
 
 /// The pause before names are resolved again, and addresses without a link are tried again.
 const ROUND_INTERVAL: Duration = Duration::from_secs(1);
@@ -19,7 +19,7 @@ const MAX_REMEMBERED: usize = 2 * PARTITIONS;
 /// Opens links. It closes none: a stopping server leaves the list before it has handed over.
 pub(super) struct Dialer {
     links: Links,
-    security: Security,
+    protection: Protection,
     results: BTreeMap<SocketAddr, Attempts>,
     /// The address of each known server, and the time at which it last had a link to any other.
     remembered: BTreeMap<GateId, (SocketAddr, Instant)>,
@@ -34,10 +34,10 @@ struct Attempts {
 }
 
 impl Dialer {
-    pub(super) const fn new(links: Links, security: Security) -> Self {
+    pub(super) const fn new(links: Links, protection: Protection) -> Self {
         Self {
             links,
-            security,
+            protection,
             results: BTreeMap::new(),
             remembered: BTreeMap::new(),
         }
@@ -117,9 +117,9 @@ impl Dialer {
 
     /// Dials addresses, each with the server that has to be there. Each reason of a failure is logged once.
     async fn dial_all(&mut self, targets: BTreeMap<SocketAddr, Option<GateId>>) {
-        let dials = targets
-            .iter()
-            .map(|(&address, &expected)| self.links.dial(address, expected, None, &self.security));
+        let dials = targets.iter().map(|(&address, &expected)| {
+            self.links.dial(address, expected, None, &self.protection)
+        });
         let results = join_all(dials).await;
         let present = self.links.hub().members();
         for ((address, expected), result) in targets.into_iter().zip(results) {

@@ -75,6 +75,8 @@ pub(crate) struct Hub {
     pub(crate) report: Notify,
     /// Wakes the task that opens links, when one has ended or another server has named its members.
     pub(super) redial: Notify,
+    /// Wakes the tasks that keep the links of a fleet, when one has ended.
+    pub(super) unlinked: Notify,
 }
 
 /// Invariant: the engine has a link to exactly the members in `links`.
@@ -126,6 +128,7 @@ impl Hub {
             longest_round_trip_us: AtomicU64::new(0),
             report: Notify::new(),
             redial: Notify::new(),
+            unlinked: Notify::new(),
         }
     }
 
@@ -439,6 +442,7 @@ impl Hub {
             state.publish_members();
         });
         self.redial.notify_one();
+        self.unlinked.notify_waiters();
     }
 
     /// Ends all links, and accepts no new ones.

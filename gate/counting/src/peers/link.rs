@@ -5,7 +5,7 @@ use std::{fmt::Display, io, net::SocketAddr, path::Path, sync::Arc, time::Durati
 use futures::{StreamExt as _, stream::Map};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    net::{TcpListener, UnixListener, UnixStream},
+    net::{TcpListener, TcpStream, UnixListener, UnixStream},
     time::{MissedTickBehavior, interval, timeout},
 };
 use tokio_stream::wrappers::UnixListenerStream;
@@ -30,8 +30,10 @@ use weir_tls::{Bounds, Expected, Security, explain};
 use super::{
     hub::{Hub, LinkId, Partner},
     outbox::{Frames, Outbox},
+    standing::{Proof, Standing},
     tunnel, wire,
 };
+use crate::protection::Protection;
 
 /// Time without a frame after which a link is closed, and the server's partitions get new owners. It is
 /// at least twice the time that a request waits.
@@ -53,6 +55,10 @@ const OTHER_SERVER: &str = "another server has this address now";
 const OLD_SERVER: &str =
     "one of the two servers is too old for the other; upgrade it to 0.8.0 first";
 
+/// The reason for not opening a link.
+const NO_PROOF: &str =
+    "this server has neither a secret nor a certificate for links to other hosts";
+
 /// The content of a server's `Hello`.
 #[derive(Clone, Copy)]
 pub(crate) struct Greeting {
@@ -63,8 +69,8 @@ pub(crate) struct Greeting {
     pub(crate) is_in_fleet: bool,
 }
 
-/// Returns the identity of the server that greets with `number`. With a certified host in it, no gate can pose as
-/// the owner or the backup on another host.
+/// Returns the identity of the server that greets with `number`. With the host of a gate's own certificate in it,
+/// no gate can pose as the owner or the backup on another host. [`Standing`] does that for the certificates of nodes.
 pub(crate) fn gate_id(number: u64, certified: Option<NodeId>) -> GateId {
     let Some(host) = certified else {
         return GateId(number);
@@ -86,7 +92,7 @@ struct Way {
 enum Loss {
     /// The connection has ended.
     Broken(String),
-    /// The other server was silent, or sent a malformed message.
+    /// The other server was silent, sent a malformed message, or has lost its standing.
     Abandoned(String),
 }
 
@@ -98,6 +104,14 @@ pub(crate) struct Links {
     max_silence: Duration,
     /// The address of a listed server's own port.
     listening: Option<SocketAddr>,
+    /// The conditions for the links of a fleet.
+    standing: Option<Standing>,
+}
+
+/// The service of a port, with the protection under which it has accepted its connections.
+struct Acceptor {
+    links: Links,
+    protection: Protection,
 }
 
 impl Links {
@@ -108,7 +122,14 @@ impl Links {
             greeting,
             max_silence,
             listening: None,
+            standing: None,
         }
+    }
+
+    /// Returns links that end when they lose their standing in the fleet.
+    pub(crate) fn within(self, standing: Standing) -> Self {
+        let standing = Some(standing);
+        Self { standing, ..self }
     }
 
     /// Returns links on which this server names its address, so that the others can pass it on.
@@ -121,21 +142,31 @@ impl Links {
     }
 
     /// Accepts links from all servers, also from those that are not in this server's list yet.
-    pub(crate) async fn serve(self, listener: TcpListener, security: Security) {
-        self.serve_all(weir_tls::accept(listener, security, Bounds::default()))
-            .await;
+    pub(crate) async fn serve(self, listener: TcpListener, protection: Protection) {
+        if let Some(security) = protection.security() {
+            let connections = weir_tls::accept(listener, security, Bounds::default());
+            self.serve_all(connections, protection).await;
+        }
     }
 
     /// Accepts links from other processes of this gate.
     pub(super) async fn serve_locally(self, listener: UnixListener) {
-        self.serve_all(UnixListenerStream::new(listener)).await;
+        self.serve_all(UnixListenerStream::new(listener), Protection::Loopback)
+            .await;
     }
 
-    async fn serve_all<C>(self, connections: impl futures::Stream<Item = io::Result<C>>)
-    where
+    async fn serve_all<C>(
+        self,
+        connections: impl futures::Stream<Item = io::Result<C>>,
+        protection: Protection,
+    ) where
         C: AsyncRead + AsyncWrite + Connected + Send + Unpin + 'static,
     {
-        let service = PeersServer::new(self).max_decoding_message_size(MAX_MESSAGE_BYTES);
+        let acceptor = Acceptor {
+            links: self,
+            protection,
+        };
+        let service = PeersServer::new(acceptor).max_decoding_message_size(MAX_MESSAGE_BYTES);
         let served = Server::builder()
             .initial_stream_window_size(WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
@@ -158,24 +189,22 @@ impl Links {
         address: SocketAddr,
         member: Option<GateId>,
         host: Option<NodeId>,
-        security: &Security,
+        protection: &Protection,
     ) -> Result<GateId, String> {
-        let connect = async {
-            let (endpoint, expected) = (endpoint(address)?, expected(host, security));
-            let channel = weir_tls::connect(&endpoint, security, expected).await;
-            channel.map_err(|error| explain(&error))
+        if !protection.allows(address) {
+            return Err(NO_PROOF.to_owned());
+        }
+        let open = || async move {
+            let stream = TcpStream::connect(address).await?;
+            stream.set_nodelay(true)?;
+            Ok(stream)
         };
-        let certified = host.filter(|_| security.is_authenticated());
-        self.open(
-            connect,
-            member,
-            certified,
-            Way {
-                address: Some(address),
-                is_tunnelled: false,
-            },
-        )
-        .await
+        let way = Way {
+            address: Some(address),
+            is_tunnelled: false,
+        };
+        self.open(connect(open, address, host, protection), member, way)
+            .await
     }
 
     /// Opens a link to a gate through the node at `socket`, and through that gate's node.
@@ -183,74 +212,67 @@ impl Links {
         &self,
         gate: Gate,
         socket: &Path,
-        security: &Security,
+        protection: &Protection,
     ) -> Result<GateId, String> {
-        let connect = async {
+        let open = || async move {
             let stream = tunnel::open(socket, gate).await;
-            let stream = stream.map_err(|status| reason(&status))?;
-            let (endpoint, expected) =
-                (endpoint(gate.address)?, expected(Some(gate.node), security));
-            let channel = weir_tls::connect_over(stream, &endpoint, security, expected).await;
-            channel.map_err(|error| explain(&error))
+            stream.map_err(|status| io::Error::other(reason(&status)))
         };
-        let certified = security.is_authenticated().then_some(gate.node);
+        let way = Way {
+            address: Some(gate.address),
+            is_tunnelled: true,
+        };
         self.open(
-            connect,
+            connect(open, gate.address, Some(gate.node), protection),
             None,
-            certified,
-            Way {
-                address: Some(gate.address),
-                is_tunnelled: true,
-            },
+            way,
         )
         .await
     }
 
     /// Opens a link to another process of this gate.
     pub(super) async fn dial_locally(&self, stream: UnixStream) -> Result<GateId, String> {
-        let connect = async {
-            let (endpoint, expected) = (endpoint("localhost")?, Expected::AnyCertificate);
-            let channel =
-                weir_tls::connect_over(stream, &endpoint, &Security::Plain, expected).await;
-            channel.map_err(|error| explain(&error))
+        let proof = Proof {
+            protection: Protection::Loopback,
+            host: None,
         };
-        self.open(
-            connect,
-            None,
-            None,
-            Way {
-                address: None,
-                is_tunnelled: false,
-            },
-        )
-        .await
+        let connect = async { Ok((channel(stream, "localhost").await?, proof)) };
+        let way = Way {
+            address: None,
+            is_tunnelled: false,
+        };
+        self.open(connect, None, way).await
     }
 
     async fn open(
         &self,
-        connect: impl Future<Output = Result<Channel, String>>,
+        connect: impl Future<Output = Result<(Channel, Proof), String>>,
         expected: Option<GateId>,
-        certified: Option<NodeId>,
         way: Way,
     ) -> Result<GateId, String> {
         let (frames, outbound) = self.outbound(way, expected);
         let opened = async {
-            let client = PeersClient::new(connect.await?);
+            let (channel, proof) = connect.await?;
+            let client = PeersClient::new(channel);
             let mut client = client.max_decoding_message_size(MAX_MESSAGE_BYTES);
             let greeted = async {
                 let mut inbound = client.link(outbound).await?.into_inner();
-                Ok((self.read_hello(&mut inbound, certified).await?.0, inbound))
+                Ok((
+                    self.read_hello(&mut inbound, &proof).await?.0,
+                    proof,
+                    inbound,
+                ))
             };
             greeted.await.map_err(|status: Status| reason(&status))
         };
         let opened = timeout(DIAL_TIMEOUT, opened).await;
-        let (mut partner, inbound) =
+        let (mut partner, proof, inbound) =
             opened.map_err(|_| format!("no answer within {DIAL_TIMEOUT:?}"))??;
         if expected.is_some_and(|member| member != partner.member) {
             return Err(OTHER_SERVER.to_owned());
         }
         partner.address = way.address;
-        tokio::spawn(self.clone().run(partner, way, frames, inbound));
+        tokio::spawn(self.clone().run(partner, proof, way, frames, inbound));
         Ok(partner.member)
     }
 
@@ -278,7 +300,7 @@ impl Links {
     async fn read_hello(
         &self,
         inbound: &mut Streaming<Frame>,
-        certified: Option<NodeId>,
+        proof: &Proof,
     ) -> Result<(Partner, bool), Status> {
         let first = timeout(self.max_silence, inbound.message()).await;
         let first = first.map_err(|_| Status::deadline_exceeded("no Hello arrived"))??;
@@ -291,8 +313,13 @@ impl Links {
                 Err(Status::failed_precondition(OLD_SERVER))
             }
             Some(Kind::Hello(hello)) if hello.seed_check == self.greeting.seed_check => {
+                let is_own = matches!(proof.protection, Protection::Own(_));
+                let member = gate_id(hello.member, proof.host.filter(|_| is_own));
+                if let Some(reason) = self.objection(member, proof) {
+                    return Err(Status::permission_denied(reason));
+                }
                 let partner = Partner {
-                    member: gate_id(hello.member, certified),
+                    member,
                     keeps_copies: hello.keeps_copies,
                     address: hello.address.parse().ok(),
                 };
@@ -305,8 +332,19 @@ impl Links {
         }
     }
 
+    fn objection(&self, member: GateId, proof: &Proof) -> Option<&'static str> {
+        self.standing.as_ref()?.objection(member, proof)
+    }
+
     /// Uses a link until it ends.
-    async fn run(self, partner: Partner, way: Way, frames: Outbox, mut inbound: Streaming<Frame>) {
+    async fn run(
+        self,
+        partner: Partner,
+        proof: Proof,
+        way: Way,
+        frames: Outbox,
+        mut inbound: Streaming<Frame>,
+    ) {
         if partner.member == self.hub.me() {
             return;
         }
@@ -317,6 +355,9 @@ impl Links {
                 return;
             };
             first = Some(Ok(frame));
+        }
+        if self.objection(partner.member, &proof).is_some() {
+            return;
         }
         let Some(link) = self.hub.link(partner, way.is_tunnelled, frames) else {
             return;
@@ -331,13 +372,25 @@ impl Links {
             info!(address, "linked to a server");
         }
         let mut is_leaving = false;
-        let ended = self
-            .receive(
-                link,
-                tokio_stream::iter(first).chain(inbound),
-                &mut is_leaving,
-            )
-            .await;
+        let receiving = self.receive(
+            link,
+            tokio_stream::iter(first).chain(inbound),
+            &mut is_leaving,
+        );
+        let ended = match self.standing.clone() {
+            Some(standing) => {
+                // In a task of its own, the conditions cost nothing with each frame.
+                let mut lapse = tokio::spawn(standing.lapse(partner.member, proof));
+                let ended = tokio::select! {
+                    biased;
+                    Ok(reason) = &mut lapse => Err(Loss::Abandoned(reason.to_owned())),
+                    ended = receiving => ended,
+                };
+                lapse.abort();
+                ended
+            }
+            None => receiving.await,
+        };
         self.hub.unlink(link);
         // A process that exits breaks its connections, often before it has closed their streams.
         match ended {
@@ -409,7 +462,7 @@ impl Links {
 }
 
 #[tonic::async_trait]
-impl Peers for Links {
+impl Peers for Acceptor {
     type LinkStream = Map<Frames, fn(Frame) -> Result<Frame, Status>>;
 
     async fn link(
@@ -418,11 +471,15 @@ impl Peers for Links {
     ) -> Result<Response<Self::LinkStream>, Status> {
         let peer = request.extensions().get::<weir_tls::Peer>();
         let address = peer.map(|peer| peer.address);
-        let certified = peer
-            .filter(|_| self.greeting.is_in_fleet)
-            .and_then(|peer| peer.identity?.gate);
+        let links = &self.links;
+        let proof = Proof {
+            protection: self.protection.clone(),
+            host: peer
+                .filter(|_| links.greeting.is_in_fleet)
+                .and_then(|peer| peer.identity?.gate),
+        };
         let mut inbound = request.into_inner();
-        let (mut partner, is_tunnelled) = self.read_hello(&mut inbound, certified).await?;
+        let (mut partner, is_tunnelled) = links.read_hello(&mut inbound, &proof).await?;
         if let (Some(listening), Some(source)) = (&mut partner.address, address)
             && listening.ip().is_unspecified()
         {
@@ -432,8 +489,8 @@ impl Peers for Links {
             address,
             is_tunnelled,
         };
-        let (frames, outbound) = self.outbound(way, None);
-        tokio::spawn(self.clone().run(partner, way, frames, inbound));
+        let (frames, outbound) = links.outbound(way, None);
+        tokio::spawn(links.clone().run(partner, proof, way, frames, inbound));
         Ok(Response::new(outbound.map(Ok)))
     }
 }
@@ -446,9 +503,34 @@ fn endpoint(address: impl Display) -> Result<Endpoint, String> {
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES))
 }
 
-fn expected(host: Option<NodeId>, security: &Security) -> Expected {
-    let host = host.filter(|_| security.is_authenticated());
-    host.map_or(Expected::AnyCertificate, Expected::Gate)
+/// Connects to a server over a stream that `open` returns. With TLS in a fleet, only the gate of `host` is accepted.
+async fn connect<S, F>(
+    open: impl Fn() -> F,
+    address: SocketAddr,
+    host: Option<NodeId>,
+    protection: &Protection,
+) -> Result<(Channel, Proof), String>
+where
+    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    F: Future<Output = io::Result<S>>,
+{
+    let security = protection.security().ok_or(NO_PROOF)?;
+    let secured = weir_tls::secure(open, &security, protection.expected(host)).await;
+    let (stream, is_certified) = secured.map_err(|error| explain(&error))?;
+    let proof = Proof {
+        protection: protection.clone(),
+        host: host.filter(|_| is_certified),
+    };
+    Ok((channel(stream, address).await?, proof))
+}
+
+async fn channel(
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    address: impl Display,
+) -> Result<Channel, String> {
+    let (endpoint, expected) = (endpoint(address)?, Expected::AnyCertificate);
+    let channel = weir_tls::connect_over(stream, &endpoint, &Security::Plain, expected).await;
+    channel.map_err(|error| explain(&error))
 }
 
 /// Returns the message of a server's refusal, or the cause of a broken connection.
@@ -477,7 +559,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         tokio::spawn(
-            Links::new(hub, greeting, weir_testkit::DEADLINE).serve(listener, Security::Plain),
+            Links::new(hub, greeting, weir_testkit::DEADLINE).serve(listener, Protection::Loopback),
         );
 
         let (frames, outbound) = tokio::sync::mpsc::channel(1 + ASKS as usize);

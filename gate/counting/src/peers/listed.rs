@@ -9,7 +9,6 @@ use tokio::{
 };
 use tracing::warn;
 use weir_gate_core::TICK;
-use weir_tls::Security;
 
 use super::{
     addresses::{self, Names},
@@ -17,7 +16,10 @@ use super::{
     hub::{Hub, JOIN_TIMEOUT},
     link::Links,
 };
-use crate::settings::{Settings, StartError};
+use crate::{
+    protection::{Protection, is_local},
+    settings::{Settings, StartError},
+};
 
 /// Maximum time that a server without a link waits for others that its list lacks. They dial it once a second.
 const CALLER_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -34,7 +36,7 @@ pub(crate) async fn join(
     settings: &Settings,
     mut names: Names,
     shared: Option<TcpListener>,
-    (links, security): (Links, Security),
+    links: Links,
     is_restarting: bool,
     tasks: &mut JoinSet<()>,
 ) -> Result<AbortHandle, StartError> {
@@ -44,14 +46,17 @@ pub(crate) async fn join(
         Some(listener) => listener,
         None => addresses::listen(settings.listen, &listed, names.first_port()).await?,
     };
-    let links = links.listening_on(listener.local_addr().ok());
-    let mut dialer = Dialer::new(links.clone(), security.clone());
+    let own = listener.local_addr().ok();
+    let is_local = own.is_some() && is_local(own, &listed);
+    let protection = Protection::of_peers(settings, is_local, &mut |warning| warn!("{warning}"))?;
+    let links = links.listening_on(own);
+    let mut dialer = Dialer::new(links.clone(), protection.clone());
     if is_shared {
         // While this process accepts nothing, its own address leads to the earlier one.
         let _ = timeout(PREDECESSOR_TIMEOUT, dialer.dial_missing(&listed)).await;
     }
     // Listen first: of two servers that start together, at least one reaches the other.
-    let accepting = tasks.spawn(links.clone().serve(listener, security));
+    let accepting = tasks.spawn(links.clone().serve(listener, protection));
     let begun = Instant::now();
     dialer.dial_missing(&listed).await;
     if is_restarting {

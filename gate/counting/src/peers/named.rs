@@ -5,13 +5,13 @@ use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 use tokio::{
     sync::watch,
     task::{AbortHandle, JoinSet},
-    time::sleep,
+    time::{sleep, timeout},
 };
 use tracing::debug;
 use weir_model::partition::{Gate, GateId};
-use weir_tls::Security;
 
 use super::{failures::Failures, hub::Hub, link::Links};
+use crate::protection::Protection;
 
 /// The pause between two checks of a link. It doubles after each failure.
 const MIN_PAUSE: Duration = Duration::from_millis(25);
@@ -25,7 +25,7 @@ pub(crate) type Named = BTreeMap<GateId, Gate>;
 /// `socket` is that of the node.
 pub(crate) async fn run(
     links: Links,
-    security: Security,
+    protection: watch::Receiver<Protection>,
     socket: PathBuf,
     mut named: watch::Receiver<Named>,
 ) {
@@ -38,27 +38,36 @@ pub(crate) async fn run(
         }
         while tasks.try_join_next().is_some() {}
         for (&id, &gate) in named.iter() {
-            let start = || tasks.spawn(keep(links.clone(), security.clone(), socket.clone(), gate));
+            let start = || {
+                tasks.spawn(keep(
+                    links.clone(),
+                    protection.clone(),
+                    socket.clone(),
+                    gate,
+                ))
+            };
             running.entry(id).or_insert_with(start);
         }
     }
 }
 
-async fn keep(links: Links, security: Security, socket: PathBuf, gate: Gate) {
+async fn keep(links: Links, protections: watch::Receiver<Protection>, socket: PathBuf, gate: Gate) {
     let (mut failures, mut pause) = (Failures::default(), MIN_PAUSE);
     loop {
+        let unlinked = links.hub().unlinked.notified();
         if links.hub().is_linked_directly(gate.id) {
             pause = MIN_PAUSE;
-            sleep(MAX_PAUSE / 4).await;
+            let _ = timeout(MAX_PAUSE / 4, unlinked).await;
             continue;
         }
+        let protection = protections.borrow().clone();
         if needs_tunnel(links.hub(), gate.id)
-            && let Err(reason) = links.dial_by_tunnel(gate, &socket, &security).await
+            && let Err(reason) = links.dial_by_tunnel(gate, &socket, &protection).await
         {
             debug!(address = %gate.address, reason, "cannot reach a gate through the nodes");
         }
         let failure = links
-            .dial(gate.address, None, Some(gate.node), &security)
+            .dial(gate.address, None, Some(gate.node), &protection)
             .await
             .err();
         // The first attempt often meets a gate that has just stopped.

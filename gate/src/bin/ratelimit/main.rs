@@ -56,6 +56,9 @@ fn main() -> ExitCode {
         Err(ServeError::Counting(StartError::Tls(error))) => {
             fail(WRONG_USAGE, format!("WEIR_PEERS_TLS_*: {error}"))
         }
+        Err(ServeError::Counting(error @ (StartError::Secret(_) | StartError::Unprotected))) => {
+            fail(WRONG_USAGE, error)
+        }
         Err(error) => fail(FAILED, error),
     }
 }

@@ -84,9 +84,19 @@ fn with_certificate(gate: Gate, node: &Node, authority: &Authority) -> Gate {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_counts_of_a_gate_that_is_cut_off_reach_the_others_through_the_nodes() {
+    cut_off(|gate, _| gate).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tunnels_also_carry_the_own_certificates_of_gates() {
+    let authority = Authority::create(DAY).unwrap();
+    cut_off(|gate, node| with_certificate(gate, node, &authority)).await;
+}
+
+/// Cuts the owner of a key off, and lets it return.
+async fn cut_off(change: impl Fn(Gate, &Node) -> Gate) {
     let (victim, victims) = watch::channel(None);
     let ports = RefCell::new(Vec::new());
-    let authority = Authority::create(DAY).unwrap();
     let behind_firewall = |gate: Gate, node: &Node| {
         let (port, advertised) = (free_address(), free_address());
         let listener = std::net::TcpListener::bind(advertised).unwrap();
@@ -97,7 +107,7 @@ async fn the_counts_of_a_gate_that_is_cut_off_reach_the_others_through_the_nodes
             victims.clone(),
         ));
         ports.borrow_mut().push(port);
-        with_certificate(gate, node, &authority)
+        change(gate, node)
             .set_text("peers.listen", port)
             .set_text("peers.advertise", advertised)
     };

@@ -4,6 +4,7 @@ mod actions;
 mod arms;
 mod bans;
 mod blocks;
+mod certificates;
 mod cut_off;
 mod figures;
 mod files;

@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     fs::File,
+    net::SocketAddr,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -25,9 +26,13 @@ use weir_model::{
 use weir_proto::{
     gate::{
         locked_byte,
-        v1::{Host, Introduction, leases_server},
+        v1::{GateCertificate, Host, Introduction, leases_server},
     },
     partitions::v1,
+};
+use weir_tls::{
+    FleetSecret,
+    issue::{IssueError, Subject},
 };
 
 use super::Tunnels;
@@ -47,11 +52,22 @@ type Outbox = mpsc::Sender<Result<v1::GateLease, Status>>;
 #[derive(Clone)]
 pub struct Leases(Arc<Shared>);
 
+/// The settings of the node from which its gates derive those of their port.
+pub struct PortDefaults {
+    /// The address on which the node listens for other nodes.
+    pub listen: SocketAddr,
+    /// The address at which those reach it.
+    pub advertise: String,
+    /// True if it also accepts callers without a secret.
+    pub is_insecure: bool,
+    /// The secret that signs the gates' certificate. They never get it.
+    pub secret: Option<FleetSecret>,
+}
+
 struct Shared {
     node: NodeId,
-    advertise: String,
-    /// The latest time at which this host left a fleet, in milliseconds since 1970; 0 if there is none.
-    departure_ms: u64,
+    /// The reply to an introduction, without the time.
+    host: Host,
     /// The file in which each running gate locks a byte.
     locks: File,
     tunnels: Tunnels,
@@ -81,23 +97,40 @@ impl State {
 }
 
 impl Leases {
-    /// Creates the state of a host without gates. Other nodes reach the host at `advertise`.
-    #[must_use]
+    /// Creates the state of a host without gates. `departure_ms` is the latest time at which it left a fleet, in
+    /// milliseconds since 1970, or 0.
+    ///
+    /// # Errors
+    ///
+    /// If the system has no random numbers for the gates' key.
     pub fn new(
         node: NodeId,
-        advertise: String,
+        port: PortDefaults,
         departure_ms: u64,
         locks: File,
         tunnels: Tunnels,
-    ) -> Self {
-        Self(Arc::new(Shared {
-            node,
-            advertise,
+    ) -> Result<Self, IssueError> {
+        let issued = (port.secret).map(|secret| secret.issue(Subject::Gate(node), "gate"));
+        let host = Host {
+            node: node.0.into_bytes().to_vec(),
+            advertise: port.advertise,
+            median_unix_ms: None,
             departure_ms,
+            listen: port.listen.to_string(),
+            is_insecure: port.is_insecure,
+            certificate: issued.transpose()?.map(|issued| GateCertificate {
+                authorities: issued.authorities,
+                chain: issued.chain,
+                key: issued.key,
+            }),
+        };
+        Ok(Self(Arc::new(Shared {
+            node,
+            host,
             locks,
             tunnels,
             state: Mutex::default(),
-        }))
+        })))
     }
 
     /// Returns the gRPC service.
@@ -248,9 +281,7 @@ impl leases_server::Leases for Leases {
                 .median_at(Duration::from_nanos(weir_loader::now().0));
             return Ok(Response::new(Host {
                 median_unix_ms: median.map(weir_model::time::millis),
-                node: own.0.into_bytes().to_vec(),
-                advertise: self.0.advertise.clone(),
-                departure_ms: self.0.departure_ms,
+                ..self.0.host.clone()
             }));
         }
         let name = Uuid::from_slice(&shown).unwrap_or_default();

@@ -13,7 +13,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use endpoints::EndpointsService;
 pub use experiments::ExperimentFeedService;
-pub use leases::Leases;
+pub use leases::{Leases, PortDefaults};
 pub use relay::GateRelay;
 pub use tokens::TokensService;
 pub use tunnels::{TunnelEntrance, TunnelExit, Tunnels};
