@@ -48,7 +48,7 @@ weir-chaos-arguments:
 weir-chaos: weir-bpf-builder weir-chaos-arguments weir-language weir-model weir-plot weir-reference
 weir-bench: weir-abi weir-chaos weir-language weir-loader weir-model weir-object weir-plot
 weir-sim: weir-bucket weir-coord-core weir-gate-core weir-known weir-model weir-reference
-weir-control-bench: weir-coord weir-coord-core weir-model weir-proto weir-sim
+weir-control-bench: weir-coord weir-coord-core weir-model weir-proto weir-sim weir-tls
 weir-bench-servers:
 weir-gateway-bench: weir-bench-servers weir-counting
 weir-loopback-bench: weir-bench-servers weir-proto weir-testkit

@@ -36,6 +36,7 @@ impl Grid {
                             changing,
                             ticks,
                             has_gates: arguments.gates,
+                            has_tls: arguments.tls,
                         };
                         settings.push((plan, transport));
                     }
@@ -128,6 +129,7 @@ fn in_process(plan: &Plan, transport: Transport) -> Result<Report> {
         .args(["--changing", &plan.changing.to_string()])
         .args(["--ticks", &plan.ticks.to_string()])
         .args(plan.has_gates.then_some("--gates"))
+        .args(plan.has_tls.then_some("--tls"))
         .stderr(Stdio::inherit())
         .output()
         .context("cannot start the process of a row")?;
@@ -149,6 +151,7 @@ mod tests {
             changing,
             ticks: 1,
             has_gates: false,
+            has_tls: false,
         };
         let not_carried = [NotCarried {
             nodes: 100,

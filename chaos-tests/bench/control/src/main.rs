@@ -48,6 +48,9 @@ struct Arguments {
     /// Give each node of the simulated rows a gate
     #[arg(long)]
     gates: bool,
+    /// Use TLS on the streams of gRPC, as a fleet with a secret does
+    #[arg(long)]
+    tls: bool,
     /// Number of measured ticks; a p99 needs a hundred
     #[arg(long, default_value_t = 120, value_parser = positive)]
     ticks: usize,

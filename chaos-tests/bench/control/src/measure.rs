@@ -25,6 +25,7 @@ pub(crate) struct Plan {
     pub(crate) changing: u32,
     pub(crate) ticks: usize,
     pub(crate) has_gates: bool,
+    pub(crate) has_tls: bool,
 }
 
 /// Results of a row.
@@ -207,6 +208,7 @@ mod tests {
             changing: 0,
             ticks: 20,
             has_gates: true,
+            has_tls: false,
         })
         .unwrap();
         // The first row after a silence is a mean over the silence; the second has the current rate.

@@ -38,7 +38,7 @@ pub(super) struct Service<const KINDS: usize> {
 
 impl<const KINDS: usize> Service<KINDS> {
     /// Starts the service on loopback.
-    pub(super) async fn start() -> Result<Self> {
+    pub(super) async fn start(security: &Security) -> Result<Self> {
         let streams = Streams::default();
         let (service, inbound) = AttachService::new(streams.clone());
         let payloads: [Payload; KINDS] = std::array::from_fn(|_| Payload::default());
@@ -53,7 +53,7 @@ impl<const KINDS: usize> Service<KINDS> {
                     service: service.clone(),
                     payload: payload.clone(),
                 });
-            tokio::spawn(router.serve_with_incoming(grpc::incoming(listener, Security::Plain)));
+            tokio::spawn(router.serve_with_incoming(grpc::incoming(listener, security.clone())));
         }
         streams.open();
         Ok(Self {

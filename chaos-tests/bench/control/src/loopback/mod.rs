@@ -14,6 +14,8 @@ use std::time::Duration;
 use anyhow::Result;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use weir_coord_core::timing::Timing;
+use weir_model::NodeId;
+use weir_tls::{Credentials, FleetSecret, Security, issue::Subject};
 
 use crate::{
     load::Load,
@@ -69,9 +71,11 @@ async fn run(plan: &Plan) -> Result<Outcome> {
         })
         .collect();
     let clock = Clock::start();
-    let mut service = Service::<3>::start().await?;
+    let security = start.nodes.iter().map(|node| security(plan, *node));
+    let security = security.collect::<Result<Vec<_>>>()?;
+    let mut service = Service::<3>::start(&security[LEADER_INDEX]).await?;
     let addresses = kinds.iter().map(|kind| service.addresses[*kind].clone());
-    let followers = start.followers().zip(addresses).collect();
+    let followers = start.followers().zip(addresses.zip(security)).collect();
     let load = Load::new(&start.policy, plan.nodes, plan.changing);
     let nodes = Nodes::spawn(followers, load, clock)?;
     if !service.wait_for_nodes(plan.nodes, TIMEOUT).await {
@@ -122,6 +126,18 @@ async fn run(plan: &Plan) -> Result<Outcome> {
     let counts = [VOTERS, OTHERS].map(|kind| kinds.iter().filter(|of| **of == kind).count());
     let row = window.row(plan, &arrivals, counts, &leading);
     Ok(Outcome::Measured(Box::new(row)))
+}
+
+fn security(plan: &Plan, node: NodeId) -> Result<Security> {
+    if !plan.has_tls {
+        return Ok(Security::Plain);
+    }
+    let secret = FleetSecret::of_text("benchmark");
+    Ok(Security::Tls(Credentials::derive(
+        &secret,
+        Subject::Node(node),
+        "node",
+    )?))
 }
 
 const fn never(why: String) -> Outcome {
@@ -239,6 +255,7 @@ mod tests {
     fn a_small_fleet_is_measured_over_real_streams() {
         let outcome = measure(&Plan {
             has_gates: false,
+            has_tls: true,
             nodes: 3,
             limits: 10,
             changing: 10,

@@ -15,7 +15,7 @@ use tokio::{
     sync::watch,
     time::{Instant, MissedTickBehavior, interval_at},
 };
-use weir_coord::grpc::LeaderLink;
+use weir_coord::grpc::{LeaderLink, Security};
 use weir_coord_core::{
     follower::{Command, Follower},
     timing::Timing,
@@ -41,8 +41,12 @@ pub(super) struct Nodes {
 }
 
 impl Nodes {
-    /// Starts nodes, each with the address of its leader.
-    pub(super) fn spawn(nodes: Vec<(Follower, String)>, load: Load, clock: Clock) -> Result<Self> {
+    /// Starts nodes, each with the address of its leader and its own certificate.
+    pub(super) fn spawn(
+        nodes: Vec<(Follower, (String, Security))>,
+        load: Load,
+        clock: Clock,
+    ) -> Result<Self> {
         let (stop, stopped) = watch::channel(());
         let granted = Arc::new(AtomicUsize::new(0));
         let load = Arc::new(Mutex::new(load));
@@ -106,11 +110,11 @@ impl Node {
     /// Runs until `stop` is dropped.
     async fn run(
         mut self,
-        leader: String,
+        (leader, security): (String, Security),
         first: Instant,
         mut stop: watch::Receiver<()>,
     ) -> Vec<Arrival> {
-        let mut link = LeaderLink::spawn(Timing::DEFAULT.leader_timeout());
+        let mut link = LeaderLink::secured(Timing::DEFAULT.leader_timeout(), security);
         let mut ticks = interval_at(first, TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         loop {
