@@ -184,8 +184,26 @@ async fn a_registry_admits_its_node_after_a_change_of_the_secret() {
     let server = server();
     let [old, new] = ["a", "b"].map(|letter| letter.repeat(32));
     let mut registrars = Vec::new();
-    for (port, lines) in [(1, old.clone()), (2, format!("{new}\n{old}")), (3, new)] {
-        let secret = FleetSecret::parse(lines.as_bytes()).unwrap();
+    let root = "/weir/test";
+    weir_testkit::make_path(&server.connect_string(), root)
+        .await
+        .unwrap();
+    let rounds = [vec![&old], vec![&new, &old], vec![&new]];
+    for (port, lines) in (1..).zip(rounds) {
+        // The leader would do this.
+        let leader = client(&server, None).await;
+        for line in &lines {
+            leader
+                .auth("digest", weir_testkit::login(line, "test").as_bytes())
+                .await
+                .unwrap();
+        }
+        leader
+            .set_acl(root, &Acls::creator_all(), None)
+            .await
+            .unwrap();
+        let text = String::from_iter(lines.iter().map(|line| format!("{line}\n")));
+        let secret = FleetSecret::parse(text.as_bytes()).unwrap();
         let settings = settings(&server.connect_string(), SESSION).with_secret(&secret);
         let registrar = Registrar::start(PlainSession::new(settings.clone(), "test"), &settings);
         let mut registration = Registration {

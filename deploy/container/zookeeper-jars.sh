@@ -5,11 +5,11 @@
 #   zookeeper-jars.sh DIRECTORY
 #
 # Debian 12 has 3.8.0, which can stop committing for good (fixed with ZOOKEEPER-4785). Debian 13 has 3.9.3, which can
-# lose transactions (ZOOKEEPER-4925).
+# lose transactions (ZOOKEEPER-4925). Before 3.9.6, any client can delete closed znodes (CVE-2026-79993).
 
 set -euo pipefail
 
-readonly SUITE=forky OLDEST=3.9.4
+readonly SUITE=forky OLDEST=3.9.6
 directory=$1
 
 fail() {

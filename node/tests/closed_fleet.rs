@@ -155,7 +155,7 @@ fn a_new_secret_closes_a_new_fleet() {
         node.page("/metrics").unwrap(),
         node.log(),
     ];
-    let password = &login(secret, "test")["weir:".len()..];
+    let password = &login(secret, "test")["weir-secret:".len()..];
     assert!(
         shown
             .iter()
@@ -247,6 +247,22 @@ fn open_znodes_fail_the_status_until_the_next_leader_has_closed_them() {
     });
     round(&mut nodes[..1], |_| ());
     assert!(is_locked_out(&servers, &owner, None));
+
+    // Without a leader, no correction comes between these steps.
+    nodes.iter_mut().for_each(Node::stop);
+    let taken = "/named-locks/taken";
+    owner.create_open(&[(taken, "")]);
+    let stranger = Znodes::as_client(&servers, "/weir/test", Some("stranger:password"));
+    stranger.keep_readable(taken);
+    nodes.iter_mut().for_each(Node::restart);
+    nodes[1].wait_until_ready();
+    wait_until("the status names the stranger's znode", || {
+        let ran = weir(&nodes[1], &["status"]);
+        ran.code == Some(1)
+            && ran
+                .output
+                .contains("the znode /weir/test/named-locks/taken is open")
+    });
 }
 
 #[test]
@@ -279,4 +295,26 @@ fn a_closed_fleet_changes_to_a_password_of_its_own_and_then_to_another() {
             .iter()
             .all(|old| is_locked_out(&servers, &second, Some(old)))
     });
+}
+
+#[test]
+fn a_refused_host_founds_no_fleet_when_the_znodes_are_lost() {
+    let (_server, servers) = zookeeper();
+    let [mut member, mut refused] = ["edge-1", "edge-2"].map(|name| prepare(&servers, name));
+    member.restart();
+    member.wait_until_ready();
+    member.stop();
+    set_secret(&refused, &[NEXT_SECRET]);
+    refused.restart();
+    wait_until("the host is refused", || {
+        refused.log().contains("secret differs")
+    });
+    let parent = Znodes::below(&servers, "/weir");
+    parent.delete(&["/test"]);
+    wait_until("the host has seen the empty ZooKeeper", || {
+        refused.log().contains("no member runs")
+    });
+    assert_eq!(parent.read("/test"), None);
+    member.restart();
+    member.wait_until_ready();
 }

@@ -29,5 +29,5 @@ pub fn login(secret: &str, fleet: &str) -> String {
         .expand(&[label.as_bytes()], HKDF_SHA256)
         .and_then(|key| key.fill(&mut password))
         .expect("a password");
-    format!("weir:{}", hex::encode(password))
+    format!("weir-secret:{}", hex::encode(password))
 }

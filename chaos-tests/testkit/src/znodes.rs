@@ -92,6 +92,14 @@ impl Znodes {
         assert!(matches!(opened, Ok(_) | Err(Error::NoNode)), "{opened:?}");
     }
 
+    /// Lets only this client change a znode, and all clients read it.
+    pub fn keep_readable(&self, path: &str) {
+        let acl = [Acls::creator_all().to_vec(), Acls::anyone_read().to_vec()].concat();
+        self.runtime
+            .block_on(self.client.set_acl(path, &acl, None))
+            .expect("ZooKeeper carries out the request");
+    }
+
     /// Returns a path and all below it, each after its parent.
     pub fn tree(&self, top: &str) -> Vec<String> {
         let mut all = vec![top.to_owned()];

@@ -99,7 +99,9 @@ impl Lock {
     pub(super) async fn enter(&self, directory: String, recipe: Recipe) -> Result<Acquired, Error> {
         self.make_containers(&directory).await?;
         let contender = Contender::new(self.client.clone(), directory, recipe);
-        let (place, transaction) = contender.enter(&self.acls, self.holder.as_bytes()).await?;
+        let (place, transaction) = contender
+            .enter(&self.place_acls, self.holder.as_bytes())
+            .await?;
         Ok(Acquired {
             contender,
             place,

@@ -13,7 +13,7 @@ use super::{
     failure::{LockFailure, SLOTS_MAX},
     held::Held,
     lock::{Lock, REVOKED, children},
-    name::{Directories, LockName},
+    name::{Directories, LockName, is_within},
     places::{LockState, Place},
 };
 use crate::zookeeper::{
@@ -34,6 +34,7 @@ pub struct Locks {
     directories: Arc<Directories>,
     holder: Arc<str>,
     acls: Acls<'static>,
+    shared_acls: Acls<'static>,
     sessions: watch::Receiver<Option<Client>>,
     clock: fn() -> Nanos,
     highest_fence: watch::Sender<u64>,
@@ -60,6 +61,7 @@ impl Locks {
             }),
             holder: holder.into(),
             acls: settings.readable_acls(),
+            shared_acls: settings.shared_lock_acls(),
             sessions: keep_session(settings, "locks"),
             clock,
             highest_fence: watch::Sender::default(),
@@ -223,6 +225,10 @@ impl Locks {
 
     async fn open(&self, name: LockName) -> Lock {
         Lock {
+            place_acls: match is_within(&name.path, &name.fleet) {
+                true => self.acls,
+                false => self.shared_acls,
+            },
             name,
             client: self.client().await,
             _sessions: self.sessions.clone(),

@@ -128,7 +128,11 @@ impl Held {
             let proved_at = (lock.clock)();
             let mut writer = lock.client.new_multi_writer();
             writer.add_delete(place, None)?;
-            writer.add_create(place, &data, &CreateMode::Ephemeral.with_acls(lock.acls))?;
+            writer.add_create(
+                place,
+                &data,
+                &CreateMode::Ephemeral.with_acls(lock.place_acls),
+            )?;
             commit(writer).await?;
             Ok((proved_at, fence, is_revoked))
         };
@@ -276,7 +280,11 @@ impl Held {
             writer.add_set_data(place, &data, None)?;
         } else {
             writer.add_delete(&self.place, None)?;
-            writer.add_create(place, &data, &options)?;
+            writer.add_create(
+                place,
+                &data,
+                &CreateMode::Persistent.with_acls(lock.place_acls),
+            )?;
         }
         if client.check_stat(&path).await?.is_some() {
             writer.add_set_data(&path, &record.json(), None)?;

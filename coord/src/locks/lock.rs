@@ -24,7 +24,10 @@ pub(super) struct Lock {
     pub(super) client: Client,
     /// Keeps the connection going while a lock is held.
     pub(super) _sessions: watch::Receiver<Option<Client>>,
+    /// The ACL of znodes below the fleet's root.
     pub(super) acls: Acls<'static>,
+    /// The ACL of this host's places in the lock.
+    pub(super) place_acls: Acls<'static>,
     /// The text in this host's places.
     pub(super) holder: Arc<str>,
     /// Reads a clock that also counts the time in which the host sleeps.

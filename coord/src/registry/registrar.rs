@@ -1,6 +1,9 @@
 //! Keeps ephemeral znodes in Curator's format for services without a ZooKeeper client.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use thiserror::Error;
 use tokio::{
@@ -11,7 +14,7 @@ use weir_model::requests::Scheme;
 use weir_system::unix_time;
 use zookeeper_client::{Acls, Client, CreateMode, Error, SessionId};
 
-use super::{addresses::is_local, curator, instance::instance, ownership::Ownership};
+use super::{addresses::is_local, curator, instance::instance, ownership};
 use crate::zookeeper::{PlainSession, Settings, explain, is_definite_no};
 
 /// Maximum number of registrations of one host. Further ones are refused.
@@ -20,6 +23,8 @@ const MAX_REGISTRATIONS: usize = 1_024;
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 /// The pause between two checks for ended lifetimes and for another session.
 const CHECK_PERIOD: Duration = Duration::from_millis(250);
+/// The pause between two comparisons of the directories' ACLs with that of the fleet.
+const ACL_PERIOD: Duration = Duration::from_secs(5);
 
 /// One server of a service.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -96,7 +101,11 @@ impl Registrar {
     #[must_use]
     pub fn start(session: PlainSession, settings: &Settings) -> Self {
         let registrar = Self(watch::Sender::default());
-        tokio::spawn(registrar.clone().run(session, Ownership::of(settings)));
+        tokio::spawn(
+            registrar
+                .clone()
+                .run(session, settings.readable_acls(), settings.root()),
+        );
         registrar
     }
 
@@ -152,8 +161,9 @@ impl Registrar {
         outcome
     }
 
-    async fn run(self, session: PlainSession, ownership: Ownership) {
+    async fn run(self, session: PlainSession, acls: Acls<'static>, root: String) {
         let mut changes = self.0.subscribe();
+        let mut acls_due = Instant::now();
         while changes
             .wait_for(|entries| !entries.is_empty())
             .await
@@ -161,10 +171,17 @@ impl Registrar {
         {
             let client = session.client().await;
             let entries = changes.borrow_and_update().clone();
+            if Instant::now() >= acls_due {
+                acls_due = Instant::now() + ACL_PERIOD;
+                for directory in BTreeSet::from_iter(entries.keys().map(|one| &one.directory)) {
+                    // The next period tries again.
+                    let _ = ownership::follow_root(&client, &root, directory).await;
+                }
+            }
             for (registration, entry) in entries {
                 // Without an answer the next round tries again.
                 if self
-                    .settle(&client, ownership, &registration, &entry)
+                    .settle(&client, acls, &registration, &entry)
                     .await
                     .is_err()
                 {
@@ -179,7 +196,7 @@ impl Registrar {
     async fn settle(
         &self,
         client: &Client,
-        ownership: Ownership,
+        acls: Acls<'static>,
         registration: &Registration,
         entry: &Entry,
     ) -> Result<(), Error> {
@@ -188,10 +205,7 @@ impl Registrar {
         let done = match &entry.written {
             _ if has_ended => client.delete(&registration.path(), None).await,
             Some((written_in, _)) if *written_in == session => return Ok(()),
-            _ => {
-                ownership.renew(client, &registration.directory).await;
-                write(client, ownership.acls, registration).await
-            }
+            _ => write(client, acls, registration).await,
         };
         let outcome = match done {
             Err(error) if !is_definite_no(&error) => return Err(error),

@@ -162,6 +162,12 @@ pub enum Refusal {
         /// Their names.
         hosts: String,
     },
+    /// The fleet has refused this host's secret, and no member is left to compare it with.
+    #[error(
+        "no member runs, and the fleet has refused this host earlier since the secret differs; copy the fleet's \
+         secret file if this one is wrong, and restart weir-node"
+    )]
+    RefusedEarlier,
     /// The members need a secret, and this host has none.
     #[error(
         "this host has no secret, but the fleet is closed on {hosts}; copy the secret file of a member, and \

@@ -29,7 +29,11 @@ pub(super) enum Unready {
 /// # Errors
 ///
 /// [`Unready`].
-pub(super) async fn ensure(top: &Client, settings: &Settings) -> Result<(), Unready> {
+pub(super) async fn ensure(
+    top: &Client,
+    settings: &Settings,
+    may_found: bool,
+) -> Result<(), Unready> {
     let root = settings.root();
     let incomplete = || {
         let root = root.clone();
@@ -38,6 +42,7 @@ pub(super) async fn ensure(top: &Client, settings: &Settings) -> Result<(), Unre
     match top.get_data(&root).await {
         Ok((data, _)) if data == MARKER => Ok(()),
         Ok((_, stat)) if stat.num_children > 0 => incomplete(),
+        Ok(_) | Err(Error::NoNode) if !may_found => Err(Unready::Refused(Refusal::RefusedEarlier)),
         // An operator created the root, to set an ACL or a quota.
         Ok((_, stat)) => initialise(top, settings, Some(stat.version)).await,
         Err(Error::NoNode) => {

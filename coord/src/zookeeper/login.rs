@@ -7,7 +7,7 @@ use weir_tls::{FILE_CHECK_INTERVAL, SecretFile};
 use zookeeper_client::{Client, Connector, SaslOptions};
 
 /// The user of derived passwords.
-pub(crate) const DERIVED_USER: &str = "weir";
+pub(crate) const DERIVED_USER: &str = "weir-secret";
 
 /// All credentials of a host. Clones share the decision to use the derived passwords.
 #[derive(Clone, Debug, Default)]

@@ -204,6 +204,7 @@ pub fn spawn_at_home(
         home,
         is_admitted: watch::Sender::new(false),
         has_checked_members: false.into(),
+        was_refused: false.into(),
         outbox: outbox.clone(),
         link: Arc::clone(&link),
         candidacy,
@@ -459,8 +460,8 @@ impl ZooKeeperHandle {
 
     /// Reads the protection of the live members, and the ACL of each znode. It takes at most a second.
     pub async fn audit(&self) -> Audit {
-        let is_connected = self.link.borrow().is_up;
-        self.auditor.audit(is_connected).await
+        let Link { client, is_up } = self.link.borrow().clone();
+        self.auditor.audit(client.filter(|_| is_up)).await
     }
 
     /// Sets the clock by which this node drops rows that have ended. `boot` is the present reading of the boot clock.

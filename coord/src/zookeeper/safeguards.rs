@@ -1,5 +1,7 @@
 //! The protection that each daemon states in its registration, and the members beside which it does not register.
 
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
 use serde::{Deserialize, Serialize};
 use weir_coord_core::record::LiveRecord;
 use weir_model::names::{join_names, printable};
@@ -62,7 +64,8 @@ impl Safeguards {
 }
 
 /// Returns once this daemon can work with the registered ones. Until then it reports the reason, and writes nothing.
-pub(super) async fn check(session: &mut Session) {
+/// After a refusal of its secret, it waits for a member too.
+pub(super) async fn check(session: &mut Session, was_refused: &AtomicBool) {
     let mut retries = Retries::default();
     loop {
         let live = match mirror::children::<Registered>(session, path::LIVE).await {
@@ -79,7 +82,10 @@ pub(super) async fn check(session: &mut Session) {
             let name = printable(&other.live.name);
             (name, other.safeguards.unwrap_or_default())
         }));
-        match session.safeguards.conflict(&others) {
+        let conflict = session.safeguards.conflict(&others);
+        let differs = matches!(conflict, Some(Refusal::OtherSecret { .. }));
+        let is_alone = was_refused.fetch_or(differs, Relaxed) && others.is_empty();
+        match conflict.or(is_alone.then_some(Refusal::RefusedEarlier)) {
             Some(refusal) => retries.refused(session, refusal).await,
             None => return retries.succeeded(session),
         }

@@ -65,6 +65,9 @@ pub(super) struct Sessions {
     /// True once the fleet was found without older daemons or other secrets. A daemon that registers later must not keep
     /// this one out.
     pub(super) has_checked_members: AtomicBool,
+    /// True once its secret was refused. Until the daemon has joined members that accept it, it founds no fleet
+    /// and takes no empty one over: that would lock the rightful hosts out.
+    pub(super) was_refused: AtomicBool,
     pub(super) outbox: Outbox,
     pub(super) link: Arc<watch::Sender<Link>>,
     pub(super) candidacy: watch::Sender<Option<String>>,
@@ -221,7 +224,7 @@ impl Sessions {
             self.ensure_fleet(&top, &mut session).await;
             if !self.has_checked_members.load(Relaxed) {
                 oldest_release::check(&mut session).await;
-                safeguards::check(&mut session).await;
+                safeguards::check(&mut session, &self.was_refused).await;
                 self.has_checked_members.store(true, Relaxed);
             }
             tokio::select! {
@@ -280,12 +283,18 @@ impl Sessions {
     async fn ensure_fleet(&self, top: &Client, session: &mut Session) {
         let mut retries = Retries::default();
         loop {
-            let ensured = layout::ensure(top, &self.settings).await;
-            if matches!(ensured, Err(Unready::Failed(Error::NoAuth)))
-                && self.settings.login().fall_back()
-            {
-                sleep(RETRY_PAUSE).await;
-                continue;
+            let may_found =
+                self.has_checked_members.load(Relaxed) || !self.was_refused.load(Relaxed);
+            let ensured = layout::ensure(top, &self.settings, may_found).await;
+            if matches!(ensured, Err(Unready::Failed(Error::NoAuth))) {
+                let login = self.settings.login();
+                if login.fall_back() {
+                    sleep(RETRY_PAUSE).await;
+                    continue;
+                }
+                if login.own.is_none() && !login.derived.is_empty() {
+                    self.was_refused.store(true, Relaxed);
+                }
             }
             // Commands get the same refusal from ZooKeeper at once, and need not wait for their timeouts.
             self.is_admitted.send_replace(match &ensured {

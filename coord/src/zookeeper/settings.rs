@@ -198,7 +198,7 @@ impl Settings {
     }
 
     /// Returns true if the derived passwords close new znodes.
-    pub(crate) fn closes_by_secret(&self) -> bool {
+    fn closes_by_secret(&self) -> bool {
         self.login.own.is_none() && !self.login.derived.is_empty() && !self.safeguards.is_insecure
     }
 
@@ -215,6 +215,15 @@ impl Settings {
         match self.closes_znodes() {
             true => Acls::new(&READABLE),
             false => Acls::anyone_all(),
+        }
+    }
+
+    /// Returns the ACL of places in locks outside the fleet. No leader corrects those, so a derived password would lock
+    /// the fleet out of a kept one after a change of the secret.
+    pub(crate) fn shared_lock_acls(&self) -> Acls<'static> {
+        match self.closes_by_secret() {
+            true => Acls::anyone_all(),
+            false => self.readable_acls(),
         }
     }
 

@@ -75,7 +75,9 @@ pub(crate) fn warning(reply: &AuditReply) -> Option<String> {
         ));
     }
     let state = match is_settled(reply) {
-        true => "all running hosts have the same file, so the next round is safe",
+        true => {
+            "all running hosts have the same file, so the next round is safe, in a world once each region says so"
+        }
         false => "wait until the ACLs in ZooKeeper have followed",
     };
     (reply.secrets > 1).then(|| format!("the secret file has two lines; {state}"))

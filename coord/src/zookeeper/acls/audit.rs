@@ -11,7 +11,7 @@ use zookeeper_client::{Client, Error};
 use super::{members::Members, tree::walk};
 use crate::zookeeper::{link::SharedSession, path, safeguards::Safeguards};
 
-/// Maximum time that a request waits for a new audit. It then gets the previous one, and the new one goes on.
+/// Maximum time that a request waits for a new audit, which then goes on for a later request.
 const MAX_WAIT: Duration = Duration::from_secs(1);
 /// The pause after an audit for each znode that it has read, which bounds the load that requests put on ZooKeeper.
 const PAUSE_PER_ZNODE: Duration = Duration::from_micros(200);
@@ -36,8 +36,10 @@ pub struct Findings {
     pub open_znodes: u32,
     /// The full path of one of them.
     pub open_example: String,
-    /// True if every znode admits all credentials that the members have in common.
+    /// True if every znode admits all credentials that the members have in common, and none that no member has.
     pub admits_members: bool,
+    /// The transaction of the last change of the registrations.
+    members_at: i64,
 }
 
 /// Requests audits. All clones share one task, which ends with the shell.
@@ -67,19 +69,30 @@ impl Auditor {
         }
     }
 
-    /// Returns an audit that has begun after this call, unless that takes longer than [`MAX_WAIT`].
-    pub(in crate::zookeeper) async fn audit(&self, is_connected: bool) -> Audit {
-        let mut latest = self.latest.clone();
-        if is_connected {
-            let begun = latest.borrow().begun;
-            self.requested.notify_one();
-            let _ = timeout(MAX_WAIT, latest.wait_for(|latest| latest.ended > begun)).await;
-        }
-        let findings = latest.borrow().findings.clone();
+    /// Returns an audit that has begun after this call. If that takes longer than [`MAX_WAIT`], it returns the previous
+    /// one, unless a daemon has registered or stopped since. `client` is `None` without a connection.
+    pub(in crate::zookeeper) async fn audit(&self, client: Option<Client>) -> Audit {
         Audit {
             own: self.own.clone(),
-            findings: findings.filter(|_| is_connected),
+            findings: match client {
+                Some(client) => self.findings(&client).await,
+                None => None,
+            },
         }
+    }
+
+    async fn findings(&self, client: &Client) -> Option<Findings> {
+        let mut latest = self.latest.clone();
+        let begun = latest.borrow().begun;
+        self.requested.notify_one();
+        let ended = async { latest.wait_for(|latest| latest.ended > begun).await.is_ok() };
+        let (_, live) = tokio::join!(
+            timeout(MAX_WAIT, ended),
+            timeout(MAX_WAIT, client.check_stat(path::LIVE))
+        );
+        let live = live.ok()?.ok()??;
+        let findings = latest.borrow().findings.clone();
+        findings.filter(|found| found.members_at >= live.pzxid)
     }
 }
 
@@ -115,10 +128,12 @@ async fn serve(
 
 /// Returns the findings, and the number of znodes.
 async fn inspect(client: &Client, own: &Safeguards) -> Result<(Findings, usize), Error> {
-    let members = Members::read(client, client.list_children(path::LIVE).await?).await?;
+    let (names, live) = client.get_children(path::LIVE).await?;
+    let members = Members::read(client, names).await?;
     let common = members.common_entries();
     let mut findings = Findings {
         admits_members: common.is_some(),
+        members_at: live.pzxid,
         ..Findings::default()
     };
     for member in &members.0 {
@@ -126,9 +141,11 @@ async fn inspect(client: &Client, own: &Safeguards) -> Result<(Findings, usize),
         let secrets = member
             .safeguards()
             .map_or(&[][..], |stated| &stated.secrets);
+        // Release 0.8.0 may have a password, and still serve its port in plain text.
+        let lacks_secret = own.needs_secret && secrets.is_empty();
         findings
             .insecure
-            .extend((!member.is_closed()).then(|| name.clone()));
+            .extend((lacks_secret || !member.is_closed()).then(|| name.clone()));
         findings
             .differing
             .extend((secrets != own.secrets).then(|| name.clone()));
@@ -136,10 +153,20 @@ async fn inspect(client: &Client, own: &Safeguards) -> Result<(Findings, usize),
     findings.insecure.sort();
     findings.differing.sort();
     let common = common.unwrap_or_default();
+    let mut known = Vec::from_iter(members.0.iter().flat_map(|member| &member.entries));
+    known.sort_by_key(|entry| entry.id());
+    known.dedup();
     let count = walk(client, |znodes| {
         for znode in znodes {
-            findings.admits_members &= znode.admits(&common);
-            if znode.is_open() {
+            let admitted = znode
+                .credentials()
+                .filter(|entry| common.contains(entry))
+                .count();
+            let has_only_members = znode.credentials().all(|entry| known.contains(&entry));
+            findings.admits_members &= admitted == common.len() && has_only_members;
+            // A stranger may have kept a lock for itself, which all can read.
+            let is_foreign = admitted == 0 && !common.is_empty();
+            if znode.is_open() || is_foreign {
                 if findings.open_znodes == 0 {
                     findings.open_example =
                         format!("{}{}", client.path(), znode.path.trim_end_matches('/'));

@@ -48,10 +48,12 @@ impl Znode {
         (!is_right).then_some(wanted)
     }
 
-    /// Returns true if each of these credentials admits a client.
-    pub(super) fn admits(&self, common: &[Acl]) -> bool {
-        let acl = self.acl.as_deref().unwrap_or_default();
-        common.iter().all(|entry| acl.contains(entry))
+    /// Returns the entries of its ACL that need credentials.
+    pub(super) fn credentials(&self) -> impl Iterator<Item = &Acl> {
+        self.acl
+            .iter()
+            .flatten()
+            .filter(|entry| !is_for_strangers(entry))
     }
 
     fn is_of_lock(&self) -> bool {
