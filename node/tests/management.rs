@@ -1,6 +1,11 @@
-//! Limits that name ports of the default `management`, on real hosts.
+//! Limits and bans on the ports of the default `management`, on real hosts.
 
-use std::fs;
+use std::{
+    fs,
+    io::{Read as _, Write as _},
+    net::TcpStream,
+    time::Duration,
+};
 
 use weir_testkit::{Options, Ran, ZooKeeperServer, wait_until};
 
@@ -63,6 +68,42 @@ fn a_limit_applies_to_the_default_list_only_and_stored_revisions_keep_their_mean
     assert!(!status().contains("pass named"));
 }
 
+/// Returns true if this process can open a connection to a port on which the host listens.
+fn connects(host: &Host, port: u16) -> bool {
+    TcpStream::connect_timeout(&host.socket_address(port), Duration::from_millis(500)).is_ok()
+}
+
+#[test]
+fn a_ban_stops_new_connections_to_the_default_list_only() {
+    let host = Host::new();
+    let daemon = start(&host, "", ALONE);
+    let ssh = host.listen(22);
+    let mut session = TcpStream::connect(host.socket_address(22)).unwrap();
+    let (mut served, client) = ssh.accept().unwrap();
+    let client = client.ip().to_string();
+    let run = |words: &[&str]| Ran::of(weir(&host.path("")).args(words));
+    let banned = run(&["ban", &client, "--for", "1h"]);
+    banned.expect(0, &["banned"]);
+    assert!(!banned.printed().contains("SSH"), "{}", banned.printed());
+    assert!(!connects(&host, 22));
+    served
+        .set_read_timeout(Some(Duration::from_secs(20)))
+        .unwrap();
+    session.write_all(b"x").unwrap();
+    served.read_exact(&mut [0]).unwrap();
+    run(&["explain", &client]).expect(0, &["established connections and UDP to ports 22, "]);
+
+    drop(daemon);
+    let daemon = start(&host, "management = [{ ports = [22] }]", ALONE);
+    assert_eq!(host.flood(5), 0);
+    wait_until("the written list passes", || connects(&host, 22));
+
+    drop(daemon);
+    let daemon = start(&host, "management = [{ ports = [179] }]", ALONE);
+    daemon.wait_for_log("no entry has port 22 (SSH)");
+    assert!(!daemon.log().contains("port 7947"), "{}", daemon.log());
+}
+
 #[test]
 fn members_and_servers_keep_the_ports_of_the_fleet_also_after_a_reboot() {
     let mut zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
@@ -106,6 +147,16 @@ fn members_and_servers_keep_the_ports_of_the_fleet_also_after_a_reboot() {
         assert_eq!(host.flood_between(&format!("{server}:2888"), 80, 5), 0);
     };
     check();
+
+    // This process connects from the address of ZooKeeper's server.
+    let _listeners = [22, 2888].map(|port| host.listen(port));
+    let ban = |words: &[&str]| Ran::of(weir(&host.path("")).args(words).arg(server)).expect(0, &[]);
+    ban(&["ban", "--for", "1h"]);
+    assert!(!connects(&host, 22));
+    wait_until("the fleet's ports are open", || {
+        connects(&host, 7946) && connects(&host, 2888)
+    });
+    ban(&["unban"]);
 
     zookeeper.kill();
     drop((other, daemon));

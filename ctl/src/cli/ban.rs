@@ -21,8 +21,8 @@ const PERMANENT: &str = "-1s";
                   weir ban --for 1day --file attackers.txt\n\n\
                   A ban is identified by its prefix and its origin; repeating it replaces its end. If any \
                   prefix is invalid or protected, nothing is stored.\n\n\
-                  Management traffic still passes. By default that includes SSH from every source: a ban \
-                  closes SSH only if its entry in `management` of the node file has a `from`."
+                  With the default `management`, a ban also stops new SSH connections, and established ones go on. \
+                  The traffic in a `management` of the node file passes."
 )]
 pub(crate) struct Ban {
     #[command(flatten)]

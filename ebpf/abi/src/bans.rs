@@ -1,5 +1,7 @@
 //! Bans. They are outside the two sides of the policy, and change one entry at a time.
 
+use core::ops::Range;
+
 use crate::Plain;
 
 /// One of the maps of bans. Its value is its bit in [`Switches::ban_maps`](crate::Switches::ban_maps).
@@ -56,6 +58,13 @@ pub struct Ban {
     /// For a client, the end of its drops for a request limit with `drop_for`. Wider prefixes have no such
     /// drops, so in a trie this is the end of the prefix's ban by `ban_for`.
     pub offence_end_ns: u64,
+}
+
+impl Ban {
+    /// The lengths of the IPv4 prefixes in a trie that can have an [own end](Self::own_end_ns).
+    pub const OWN_LENGTHS_V4: Range<u32> = 16..32;
+    /// The same for IPv6.
+    pub const OWN_LENGTHS_V6: Range<u32> = 32..64;
 }
 
 // SAFETY: u64 throughout.

@@ -1,4 +1,4 @@
-//! The management allow-list.
+//! The management allow-list. Each load of the programs has its own maps for it, so they are no part of a layout.
 
 use crate::Plain;
 
@@ -10,6 +10,8 @@ pub struct ManagementSource {
     pub entries: u32,
     /// Those that contain it in a prefix other than `/0`.
     pub named: u32,
+    /// Those through which it can open TCP connections in spite of any ban.
+    pub firm: u32,
 }
 
 // SAFETY: u32 throughout.

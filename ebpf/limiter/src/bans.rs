@@ -1,6 +1,6 @@
 //! Bans: sources whose packets are dropped until a time, before any limit is charged.
 
-use weir_abi::{BanMap, BannedClient, Marks, Reason, Switches};
+use weir_abi::{Ban, BanMap, BannedClient, Marks, Reason, Switches};
 
 use crate::{
     clock::{ClockReading, MAX_AGE_NS},
@@ -43,6 +43,37 @@ pub(crate) fn judge_by_bans<E: Environment>(
         }
         Cause::Excess => Some(Reason::BannedByLimit),
     }
+}
+
+/// Returns true if a ban other than those of `ban_for` and `drop_for` covers the source. A forger can cause those two.
+/// A separate function in the kernel, since only new connections to management ports need it.
+#[inline(never)]
+pub(crate) fn has_stored_ban<E: Environment>(environment: &E, state: &PacketState) -> bool {
+    let source = &state.packet.source;
+    let Some(index) = environment.index() else {
+        return false;
+    };
+    if !may_be_banned(environment, source.marks(index), source) {
+        return false;
+    }
+    let now = environment.now();
+    let client = environment.banned_client(&client_of(source));
+    if client.is_some_and(|ban| now < ban.own_end_ns) {
+        return true;
+    }
+    // An entry has the latest end of all wider prefixes, but not the kind of their bans. So each of them is looked up.
+    let lengths = match source.family {
+        Family::V4 => Ban::OWN_LENGTHS_V4,
+        Family::V6 => Ban::OWN_LENGTHS_V6,
+    };
+    for length in lengths.rev() {
+        match environment.banned_prefix_up_to(source, length) {
+            Some(ban) if now < ban.own_end_ns => return true,
+            Some(ban) if now < ban.end_ns => {}
+            _ => return false,
+        }
+    }
+    false
 }
 
 /// Sends the sample of a banned packet whose limits have been collected. None of them is charged. A separate

@@ -91,6 +91,6 @@ pub const fn record_after(
 }
 
 #[inline(always)]
-const fn is_first_syn(tcp_flags: u8) -> bool {
+pub(crate) const fn is_first_syn(tcp_flags: u8) -> bool {
     tcp_flags & (flag::SYN | flag::ACK) == flag::SYN
 }

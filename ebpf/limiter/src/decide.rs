@@ -11,7 +11,7 @@ use weir_bucket::cost_ns;
 use crate::{
     arm_counting::count_arms,
     arms::limit_of_arm,
-    bans::{judge_by_bans, sample_banned},
+    bans::{has_stored_ban, judge_by_bans, sample_banned},
     charging::charge_all,
     connections::reply_to,
     counting::{count_frame, sample},
@@ -84,8 +84,12 @@ fn judge<E: Environment>(environment: &E, state: &mut PacketState) -> Reason {
     state.is_management = u32::from(management != Management::No);
     match management {
         Management::No => {}
-        Management::Request(entries) if are_limited(environment, entries, state) => {}
-        Management::Request(_) | Management::Reply => return Reason::Management,
+        Management::Opening(_) if has_stored_ban(environment, state) => return Reason::Banned,
+        Management::Opening(entries) | Management::Request(entries)
+            if are_limited(environment, entries, state) => {}
+        Management::Opening(_) | Management::Request(_) | Management::Reply => {
+            return Reason::Management;
+        }
     }
     let Some(switches) = environment.index().map(|index| index.switches) else {
         return Reason::Internal;

@@ -72,7 +72,12 @@ pub trait Environment: Clock {
     fn banned_client(&self, client: &BannedClient) -> Option<&Ban>;
 
     /// Returns the ban of the longest prefix that contains a source and is wider than a client.
-    fn banned_prefix(&self, source: &Address) -> Option<&Ban>;
+    #[inline(always)]
+    fn banned_prefix(&self, source: &Address) -> Option<&Ban> {
+        self.banned_prefix_up_to(source, u64::BITS)
+    }
+    /// Returns the same among the prefixes of at most this length.
+    fn banned_prefix_up_to(&self, source: &Address, length: u32) -> Option<&Ban>;
 
     /// Returns the bucket for a kind of packets that may bypass limits; below
     /// [`SPARED_KINDS`](crate::SPARED_KINDS).

@@ -4,13 +4,16 @@
 //! reach that port. Packets *from* one are replies to the host's own connections, but any sender can choose
 //! its source port. So they pass only if the entry names their source, or if the host has opened the
 //! connection.
+//!
+//! The entries of the default list are not firm: a stored ban drops the SYN with which its source would open a connection
+//! through them.
 
 use core::hint::cold_path;
 
 use weir_abi::maps;
 
 use crate::{
-    connections::reply_to,
+    connections::{is_first_syn, reply_to},
     environment::{Environment, Origin},
     packet::{Packet, Transport, protocol},
 };
@@ -22,6 +25,8 @@ pub(crate) enum Management {
     No,
     /// These entries, one bit each, contain its source, and its destination port or its protocol.
     Request(u32),
+    /// The same for the first SYN of a connection, if none of the entries is firm.
+    Opening(u32),
     /// It passes by its source port.
     Reply,
 }
@@ -57,7 +62,12 @@ fn by_source<E: Environment>(
     let source = environment.management_source(&packet.source);
     let entries = requested & source.entries;
     if entries != 0 {
-        Management::Request(entries)
+        let opens = packet.protocol == protocol::TCP && is_first_syn(packet.tcp_flags);
+        if opens && entries & source.firm == 0 {
+            Management::Opening(entries)
+        } else {
+            Management::Request(entries)
+        }
     } else if replying & source.named != 0
         || (replying & source.entries != 0 && reply_to(environment, packet) == Some(Origin::Host))
     {

@@ -4,7 +4,10 @@ use std::{collections::BTreeSet, io, net::IpAddr, sync::atomic::Ordering::Relaxe
 
 use aya::maps::{HashMap, LpmTrie, Map, MapData, MapError, lpm_trie::Key};
 use weir_abi::{Ban, BanMap, BannedBits, BannedClient, Marks, maps};
-use weir_model::{ban::MAX_LENGTH_V6, prefix::Prefix};
+use weir_model::{
+    ban::{MAX_LENGTH_V6, MIN_LENGTH_V4, MIN_LENGTH_V6},
+    prefix::Prefix,
+};
 
 use crate::{
     error::{DataplaneError, LoadError, map_error},
@@ -15,6 +18,13 @@ use crate::{
 
 /// The length of an IPv4 prefix that is one client.
 const CLIENT_LENGTH_V4: u8 = 32;
+
+const _: () = {
+    assert!(Ban::OWN_LENGTHS_V4.start == MIN_LENGTH_V4 as u32);
+    assert!(Ban::OWN_LENGTHS_V4.end == CLIENT_LENGTH_V4 as u32);
+    assert!(Ban::OWN_LENGTHS_V6.start == MIN_LENGTH_V6 as u32);
+    assert!(Ban::OWN_LENGTHS_V6.end == MAX_LENGTH_V6 as u32);
+};
 
 type Trie = LpmTrie<MapData, Raw<BannedBits>, Raw<Ban>>;
 

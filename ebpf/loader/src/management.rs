@@ -24,8 +24,9 @@ pub struct ManagementEntry {
     pub protocols: Vec<u8>,
     /// Source prefixes; empty for any source.
     pub from: Vec<Prefix>,
-    /// True if a limit that names the port or the protocol applies all the same, under a policy that says so.
-    pub yields_to_limits: bool,
+    /// True if a limit that names the port or the protocol applies all the same, under a policy that says so, and if a
+    /// [ban](crate::Dataplane::set_ban) stops new TCP connections.
+    pub yields: bool,
 }
 
 /// An entry of the allow-list whose sources [change](crate::Dataplane::set_peers) while the daemon runs. Its source
@@ -51,10 +52,10 @@ impl AllowList {
         bits().skip(self.entries.len()).zip(&self.peers)
     }
 
-    /// Returns the entries that [yield](ManagementEntry::yields_to_limits), one bit each.
+    /// Returns the entries that [yield](ManagementEntry::yields), one bit each.
     pub(crate) fn yielding_entries(&self) -> u32 {
         let entries = bits().zip(&self.entries);
-        (entries.filter_map(|(bit, entry)| entry.yields_to_limits.then_some(bit))).sum()
+        (entries.filter_map(|(bit, entry)| entry.yields.then_some(bit))).sum()
     }
 
     /// Returns the entries by index into [`maps::MANAGEMENT_PORTS`].
@@ -102,6 +103,7 @@ impl AllowList {
                     ManagementSource {
                         entries: bit,
                         named,
+                        firm: if entry.yields { 0 } else { bit },
                     },
                 )
             }));
@@ -121,6 +123,7 @@ impl AllowList {
                         ManagementSource {
                             entries: bit,
                             named: 0,
+                            firm: bit,
                         },
                     ));
                 } else {
@@ -196,6 +199,7 @@ fn merged(
         for part in parts {
             all.entries |= part.entries;
             all.named |= part.named;
+            all.firm |= part.firm;
         }
         (prefix, all)
     });

@@ -6,7 +6,7 @@ use std::{
 };
 
 use weir_abi::{BannedClient, Reason};
-use weir_loader::{BanEnds, Clock, Dataplane, LoadOptions, ManagementEntry};
+use weir_loader::{BanEnds, Clock, Dataplane, LoadOptions, ManagementEntry, PeerEntry};
 use weir_model::{
     LimitId, Nanos, PolicyVersion,
     policy::{PortRange, Protocol},
@@ -22,6 +22,8 @@ use crate::{
 };
 
 const SECOND: u64 = 1_000_000_000;
+const SYN: u8 = 0x02;
+const ACK: u8 = 0x10;
 const START: Nanos = Nanos(1_000 * SECOND);
 
 fn prefix(text: &str) -> Prefix {
@@ -41,6 +43,42 @@ fn passes(dataplane: &Dataplane, source: &str) -> bool {
     dataplane
         .run_frame(&frame(source.parse().unwrap(), 53))
         .unwrap()
+}
+
+/// Returns a segment with these flags.
+fn segment(source: IpAddr, port: u16, flags: u8) -> Vec<u8> {
+    let destination = if source.is_ipv4() {
+        "192.0.2.1"
+    } else {
+        "2001:db8::1"
+    };
+    let mut header = [0; 20];
+    header[..2].copy_from_slice(&4_000_u16.to_be_bytes());
+    header[2..4].copy_from_slice(&port.to_be_bytes());
+    header[12..14].copy_from_slice(&[5 << 4, flags]);
+    frames::ip(source, destination.parse().unwrap(), 6, &header, 80)
+}
+
+/// Loads a list whose ports 22 and 7946 yield, as those of the default one do. Port 179 does not.
+fn load_with_management(host: &TestHost) -> Dataplane {
+    let entry = |port, yields| ManagementEntry {
+        ports: vec![PortRange {
+            first: port,
+            last: port,
+        }],
+        yields,
+        ..ManagementEntry::default()
+    };
+    let options = LoadOptions {
+        clock: Clock::Test,
+        management: vec![entry(22, true), entry(7_946, true), entry(179, false)],
+        peers: vec![PeerEntry {
+            ports: vec![7_946],
+            addresses: ["198.18.0.8".parse().unwrap()].into(),
+        }],
+        ..host.options(&[])
+    };
+    host.load(&options).unwrap()
 }
 
 fn write_all(dataplane: &mut Dataplane, now: Nanos) {
@@ -76,7 +114,7 @@ fn verdicts_equal_a_linear_search_of_nested_prefixes() {
     TestHost::run(|host| {
         let seed = 0xba22;
         let mut random = Random(seed);
-        let mut dataplane = host.load_detached();
+        let mut dataplane = load_with_management(host);
         let mut expected: BTreeMap<Prefix, BanEnds> = BTreeMap::new();
         let mut now = START;
         let mut verdicts = [0; 2];
@@ -103,7 +141,7 @@ fn verdicts_equal_a_linear_search_of_nested_prefixes() {
             dataplane.set_test_clock(now).unwrap();
             if step % 500 == 499 {
                 drop(dataplane);
-                dataplane = host.load_detached();
+                dataplane = load_with_management(host);
                 dataplane.set_test_clock(now).unwrap();
                 // The entry of a client loses an excess that ends before another of its drops.
                 let clients = expected.iter_mut();
@@ -123,6 +161,11 @@ fn verdicts_equal_a_linear_search_of_nested_prefixes() {
                 let passes = dataplane.run_frame(&frame(source, 53)).unwrap();
                 assert_eq!(passes, !is_banned, "seed {seed}, step {step}: {source}");
                 verdicts[usize::from(passes)] += 1;
+
+                let has_stored_ban = (expected.iter())
+                    .any(|(prefix, ends)| prefix.contains(client.unwrap()) && now < ends.ban);
+                let opens = dataplane.run_frame(&segment(source, 22, SYN)).unwrap();
+                assert_eq!(opens, !has_stored_ban, "seed {seed}, step {step}: {source}");
             }
         }
         assert!(verdicts.iter().all(|count| *count > 3_000), "{verdicts:?}");
@@ -170,6 +213,30 @@ fn a_ban_spares_management_costs_no_token_and_ends_on_time() {
 
         dataplane.set_test_clock(end).unwrap();
         assert!(passes(&dataplane, "198.18.0.7") && passes(&dataplane, "198.18.0.8"));
+    });
+}
+
+#[test]
+fn a_stored_ban_stops_only_new_connections_through_entries_that_yield() {
+    TestHost::run(|host| {
+        let mut dataplane = load_with_management(host);
+        dataplane.set_test_clock(START).unwrap();
+        dataplane.set_ban(prefix("198.18.0.0/24"), Nanos(START.0 + SECOND));
+        write_all(&mut dataplane, START);
+        let [stranger, member] = ["198.18.0.7", "198.18.0.8"].map(|text| text.parse().unwrap());
+        for (frame, passes, case) in [
+            (segment(stranger, 22, SYN), false, "a new connection"),
+            (segment(stranger, 22, SYN | 0xc0), false, "one with ECN"),
+            (segment(stranger, 22, ACK), true, "an established one"),
+            (frame(stranger, 22), true, "a datagram"),
+            (segment(stranger, 179, SYN), true, "a firm entry"),
+            (segment(stranger, 7_946, SYN), false, "the fleet's port"),
+            (segment(member, 7_946, SYN), true, "that for a member"),
+            (segment(member, 22, SYN), false, "another port for it"),
+        ] {
+            assert_eq!(dataplane.run_frame(&frame).unwrap(), passes, "{case}");
+        }
+        assert_eq!(dataplane.counters().unwrap().of(Reason::Banned).packets, 4);
     });
 }
 

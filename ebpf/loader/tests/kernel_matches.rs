@@ -203,7 +203,7 @@ fn a_limit_that_names_a_protocol_of_management_can_apply_to_it() {
         let mut options = host.options(&[]);
         options.management = vec![weir_loader::ManagementEntry {
             protocols: vec![ESP],
-            yields_to_limits: true,
+            yields: true,
             ..Default::default()
         }];
         let mut dataplane = host.load(&options).unwrap();

@@ -52,6 +52,8 @@ pub struct BanHost<'h> {
     pub state_dir: &'h Path,
     /// Its management traffic.
     pub management: &'h [ManagementEntry],
+    /// True if that is the default list, whose ports a ban closes.
+    pub has_default_management: bool,
     /// The place of its fleet in a world; `None` on a host alone.
     pub world: Option<World>,
 }
@@ -113,7 +115,8 @@ impl Bans {
         spawn_once_set(has_except.subscribe(), follow);
         let is_open = |entry: &&ManagementEntry| {
             let from_anywhere = entry.from.iter().any(|from| from.length() == 0);
-            has_interfaces && (entry.from.is_empty() || from_anywhere)
+            let is_closed = host.has_default_management && !entry.ports.is_empty();
+            has_interfaces && !is_closed && (entry.from.is_empty() || from_anywhere)
         };
         let open = host.management.iter().filter(is_open);
         let bans = Self {

@@ -238,6 +238,7 @@ mod tests {
             name: "edge-1",
             state_dir: directory.path(),
             management: &[],
+            has_default_management: false,
             world: None,
         };
         let inherited = Inherited {

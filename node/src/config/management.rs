@@ -89,7 +89,8 @@ pub(super) fn read(
         root.warning(
             Diagnostic::new(
                 "no `management`: SSH, BGP, BFD, the fleet's own ports, and protocols of routing and \
-                 VPNs pass from any source, even a banned one, unless a limit names their port or protocol",
+                 VPNs pass from any source, unless a limit names their port or protocol; a ban stops only their new \
+                 TCP connections",
             )
             .suggest(format!("add `management = [{{ ports = {ports:?}, from = [\"…\"] }}]`")),
         );
@@ -98,17 +99,42 @@ pub(super) fn read(
     let elements = value.list(MAX_ENTRIES)?;
     let entries: Option<Vec<ManagementEntry>> = elements.iter().map(entry).collect();
     let entries = entries?;
-    for (port, what) in coordination {
-        if !entries.iter().any(|entry| entry.includes(*port)) {
-            value.warning(
-                Diagnostic::new(format!(
-                    "no entry has port {port} ({what}): a broad limit would cut this node off"
-                ))
-                .suggest("add it"),
-            );
-        }
+    for warning in missing_ports(&entries, coordination) {
+        value.warning(warning);
     }
     Some((entries, false))
+}
+
+/// Returns a warning for each port that operators or the fleet need, and that no entry has.
+fn missing_ports(
+    entries: &[ManagementEntry],
+    coordination: &[(u16, &'static str)],
+) -> Vec<Diagnostic> {
+    let ssh = (
+        SSH_PORT,
+        "SSH",
+        "lock you out",
+        "add it, unless SSH has another port here",
+    );
+    let of_nodes = coordination.iter();
+    let of_nodes = of_nodes.map(|&(port, what)| (port, what, "cut this node off", "add it"));
+    // The gate of a standalone node has no other gates to reach.
+    let of_gates = (!coordination.is_empty()).then_some((
+        GATE_PORT,
+        "gates",
+        "cut this host's gate off",
+        "add it",
+    ));
+    let needed = [ssh].into_iter().chain(of_nodes).chain(of_gates);
+    needed
+        .filter(|(port, ..)| !entries.iter().any(|entry| entry.includes(*port)))
+        .map(|(port, what, harm, remedy)| {
+            Diagnostic::new(format!(
+                "no entry has port {port} ({what}): a broad limit would {harm}"
+            ))
+            .suggest(remedy)
+        })
+        .collect()
 }
 
 /// Returns the ports of ZooKeeper and Weir: those of `coordination`, and the one between gates.

@@ -33,7 +33,7 @@ const FULL: &str = r#"
 fleet = "demo"
 interfaces = ["eth0", "eth1"]
 state_dir = "/tmp/node1"
-management = [{ ports = [22, 2181, 7946], from = ["198.18.0.0/24"] }]
+management = [{ ports = [22, 2181, "7946-7947"], from = ["198.18.0.0/24"] }]
 [node]
 id = "6ba7b810-9dad-11d1-80b4-00c04fd430c8"
 name = "host1"
@@ -372,7 +372,7 @@ fn bypasses_and_lock_outs_cause_warnings() {
     assert_eq!(
         warnings(&with("")),
         [
-            "1:1: warning: no `management`: SSH, BGP, BFD, the fleet's own ports, and protocols of routing and VPNs pass from any source, even a banned one, unless a limit names their port or protocol; add `management = [{ ports = [22, 2181, 7946, 7947], from = [\"…\"] }]`"
+            "1:1: warning: no `management`: SSH, BGP, BFD, the fleet's own ports, and protocols of routing and VPNs pass from any source, unless a limit names their port or protocol; a ban stops only their new TCP connections; add `management = [{ ports = [22, 2181, 7946, 7947], from = [\"…\"] }]`"
         ]
     );
     let config = parse(&with(""), &host(), &Overrides::default()).unwrap();
@@ -383,9 +383,11 @@ fn bypasses_and_lock_outs_cause_warnings() {
         .collect();
     assert_eq!(ports, [22, 179, 2181, 3784, 3785, 4784, 6784, 7946, 7947]);
     assert_eq!(
-        warnings(&with("management = [{ ports = [22, 2181] }]")),
+        warnings(&with("management = [{ ports = [2181] }]")),
         [
+            "3:14: warning: no entry has port 22 (SSH): a broad limit would lock you out; add it, unless SSH has another port here",
             "3:14: warning: no entry has port 7946 (gRPC): a broad limit would cut this node off; add it",
+            "3:14: warning: no entry has port 7947 (gates): a broad limit would cut this host's gate off; add it",
             "3:15: warning: an entry without `from` lets every source reach its ports, in spite of limits and bans; add the prefixes of your management hosts",
         ]
     );

@@ -19,6 +19,7 @@ use super::{
     sums::{is_endless, world_budget},
     view::View,
 };
+use crate::bans::LIMIT_ORIGIN;
 
 /// Maximum number of sampled drops in a reply.
 const MAX_DROPS_IN_REPLY: usize = 20;
@@ -48,6 +49,7 @@ impl View<'_> {
             .and_then(|maps| maps.totals().ok());
         let unmatched = self.unmatched();
         let splits = policy.splits().iter();
+        let bans = self.bans.explain(source);
         v1::ExplainReply {
             node: Some(self.this_node()),
             address: source.to_string(),
@@ -68,8 +70,8 @@ impl View<'_> {
             experiments: splits
                 .map(|split| arms::explained(split, shows_arms.then_some(source)))
                 .collect(),
-            management: self.managed_from(source),
-            bans: self.bans.explain(source),
+            management: self.managed_from(source, &bans),
+            bans,
             bans_pass_replies: policy.fleet.ban_replies == Replies::Pass,
             offence: self
                 .bans
@@ -107,18 +109,27 @@ impl View<'_> {
         naming.map(|limit| limit.name.clone()).collect()
     }
 
-    fn managed_from(&self, source: IpAddr) -> Vec<String> {
+    /// Describes the entries of `management` that a source with these bans passes.
+    fn managed_from(&self, source: IpAddr, bans: &[v1::Ban]) -> Vec<String> {
         let entries = self.node_info.management.iter();
         let entries = entries.filter(|entry| entry.is_from(source));
         let policy = self.enforcement.policy();
-        let yields = self.node_info.default_fleet_ports.is_some()
+        let is_default = self.node_info.default_fleet_ports.is_some();
+        let is_stored = |ban: &v1::Ban| ban.protected_by.is_none() && ban.origin != LIMIT_ORIGIN;
+        let is_closed = is_default && bans.iter().any(is_stored);
+        let yields = is_default
             && policy.is_some_and(|active| active.policy.fleet.limits_default_management);
         let condition = if yields {
             ", unless a limit names them,"
         } else {
             ""
         };
-        entries.map(|entry| format!("{entry}{condition}")).collect()
+        entries
+            .map(|entry| match is_closed && !entry.ports.is_empty() {
+                true => format!("established connections and UDP to {entry}{condition}"),
+                false => format!("{entry}{condition}"),
+            })
+            .collect()
     }
 
     fn explain_limit(

@@ -236,6 +236,7 @@ async fn enforce(
         name: name.unwrap_or(&group),
         state_dir: how.state_dir.as_deref().unwrap_or(state_dir),
         management: &config::default_management(&[]),
+        has_default_management: true,
         world: None,
     };
     let bans = Bans::start(host, None, enforcement.inherited_bans()).await;

@@ -308,6 +308,7 @@ async fn run(
         name: &config.node.name,
         state_dir: &config.state_dir,
         management: &config.management,
+        has_default_management: config.has_default_management,
         world: world.clone(),
     };
     let mut inherited = enforcement.inherited_bans();

@@ -70,7 +70,7 @@ pub(super) const fn attach_mode(mode: XdpMode) -> AttachMode {
     }
 }
 
-/// Returns the allow-list. Only the default one yields to limits.
+/// Returns the allow-list. Only the default one yields to limits and bans.
 pub(super) fn management(
     entries: &[config::ManagementEntry],
     is_default: bool,
@@ -81,7 +81,7 @@ pub(super) fn management(
             ports: entry.ports.clone(),
             protocols: entry.protocols.clone(),
             from: entry.from.clone(),
-            yields_to_limits: is_default,
+            yields: is_default,
         })
         .collect()
 }

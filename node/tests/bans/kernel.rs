@@ -116,7 +116,7 @@ fn weir_run_takes_bans_and_can_keep_them() {
     wait_until("the client passes", || host.flood(10) == 10);
     let reply = operator.ban(&client_of(&host));
     assert_eq!(host.flood(10), 0);
-    assert!(reply.open_management[0].starts_with("ports 22, "));
+    assert!(matches!(&reply.open_management[..], [entry] if entry.starts_with("igmp, ")));
     daemon.signal(libc::SIGTERM);
     daemon.ended().expect(0, &["bans stored"]);
 

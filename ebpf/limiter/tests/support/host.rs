@@ -64,6 +64,7 @@ pub const fn named(entries: u32) -> ManagementSource {
     ManagementSource {
         entries,
         named: entries,
+        firm: entries,
     }
 }
 
@@ -443,7 +444,7 @@ impl<M: Memory> Environment for Host<M> {
         self.banned_clients.get(client)
     }
 
-    fn banned_prefix(&self, source: &Address) -> Option<&Ban> {
+    fn banned_prefix_up_to(&self, source: &Address, _: u32) -> Option<&Ban> {
         let map = match source.family {
             Family::V4 => BanMap::Prefixes4,
             Family::V6 => BanMap::Prefixes6,

@@ -374,7 +374,7 @@ impl Environment for HostKernel {
         None
     }
 
-    fn banned_prefix(&self, _: &Address) -> Option<&Ban> {
+    fn banned_prefix_up_to(&self, _: &Address, _: u32) -> Option<&Ban> {
         None
     }
 

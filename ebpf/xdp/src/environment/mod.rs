@@ -134,8 +134,8 @@ impl<C: Context> Environment for Surroundings<C> {
     }
 
     #[inline(always)]
-    fn banned_prefix(&self, source: &Address) -> Option<&Ban> {
-        let key = Key::new(u64::BITS, [source.words[0], source.words[1]]);
+    fn banned_prefix_up_to(&self, source: &Address, length: u32) -> Option<&Ban> {
+        let key = Key::new(length, [source.words[0], source.words[1]]);
         match source.family {
             Family::V4 => maps::BANNED_PREFIXES4.get(&key),
             Family::V6 => maps::BANNED_PREFIXES6.get(&key),
