@@ -74,6 +74,10 @@ pub(crate) struct Cli {
     /// Run the command in this region of the node's world.
     #[arg(long, global = true, help_heading = GLOBAL, value_parser = region_name, value_name = "NAME")]
     pub(crate) region: Option<String>,
+    /// Show the data of this member, by name or identity, which the node asks for you. For status, limits, nodes, top,
+    /// replay, and explain with an address.
+    #[arg(long = "node", global = true, help_heading = GLOBAL, value_name = "NAME")]
+    pub(crate) member: Option<String>,
     /// Maximum time to wait for a response.
     #[arg(
         long,
@@ -229,7 +233,9 @@ pub(crate) enum Command {
                       weir unlock reboot --after-boot    in a unit of every host")]
     Unlock(UnlockArguments),
     /// Show the state of the fleet, or of a standalone gate. If that does not work, name cause and remedy, and exit with 1.
-    #[command(after_help = "Example: weir --address http://edge-1:7946 status")]
+    #[command(
+        after_help = "Examples:\n  weir status\n  weir --node edge-2 status            with the problems of that host"
+    )]
     Status,
     /// List every limit and action, summed over the fleet.
     #[command(
@@ -257,12 +263,12 @@ pub(crate) enum Command {
     Tail(Tail),
     /// Explain how the answering node treats a source of packets, or its gate a request or a call.
     #[command(after_help = "Examples:\n  weir explain 198.51.100.7\n  \
-                      weir --address http://edge-1:7946 explain 2001:db8::7\n  \
+                      weir --node edge-2 explain 2001:db8::7\n  \
                       weir explain GET https://api.example.net/v1/orders -H \"x-api-key: $KEY\"\n  \
                       weir explain POST https://api.example.net/v1/chat --body prompt.json\n  \
                       weir explain send-sms phone=+15550100\n\n\
                       Requests and calls are neither sent nor counted.\n\
-                      Each node answers for itself: ask the one that receives the source's packets. Rates \
+                      Each node answers for itself: --node asks the one that receives the source's packets. Rates \
                       are estimates from sampled packets. Management traffic passes before limits \
                       apply.")]
     Explain(Explain),
@@ -277,7 +283,7 @@ pub(crate) enum Command {
                       weir replay old.toml --save monday.json && weir replay new.toml --demand monday.json\n  \
                       weir replay edge.toml --log access.log\n\n\
                       Each host records the demand for each limit during the last ten minutes, \
-                      second by second, and longer while it is constant. All members are asked. A \
+                      second by second, and longer while it is constant. The node asks all members. A \
                       fleet is replayed as one bucket. For keyed limits, the heaviest sources of the \
                       answering node are used. Numbers in brackets are from limits in shadow mode.")]
     Replay(Replay),

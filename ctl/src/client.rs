@@ -33,7 +33,6 @@ pub(crate) use self::channel::Channel;
 use crate::{
     address::Address,
     cli::{Certificates, Cli},
-    responder::Responder,
 };
 
 /// Time limit for a connection.
@@ -163,17 +162,8 @@ pub(crate) async fn channel_at(
     timeout: Duration,
 ) -> Result<Channel, ClientError> {
     let connection = dial(address, &cli.certificates, timeout).await?;
-    Ok(Channel::new(connection, cli.responder.clone()).in_region(cli.region.as_deref()))
-}
-
-/// Connects to a further member of the fleet, which responds for itself.
-pub(crate) async fn connect_to_member(
-    address: &Address,
-    certificates: &Certificates,
-    timeout: Duration,
-) -> Result<Client, ClientError> {
-    let connection = dial(address, certificates, timeout).await?;
-    Ok(admin_on(Channel::new(connection, Responder::default())))
+    let channel = Channel::new(connection, cli.responder.clone()).in_region(cli.region.as_deref());
+    Ok(channel.on_member(cli.member.as_deref()))
 }
 
 async fn dial(
@@ -317,11 +307,6 @@ impl From<Status> for ClientError {
 }
 
 impl Certificates {
-    /// Returns true if all options for TLS are set.
-    pub(crate) fn are_named(&self) -> bool {
-        self.files().is_some()
-    }
-
     /// Returns the named certificate, or else one that is derived from the secret.
     fn credentials(&self, address: &Address) -> Result<Credentials, ClientError> {
         if let Some(files) = self.files() {

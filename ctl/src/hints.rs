@@ -3,6 +3,7 @@
 /// The starts of the suggestions that would reach another fleet without `--region`. A plain `apply FILE` and changes
 /// of API keys are meant for the whole world.
 const REGIONAL: &[&str] = &[
+    "--node",
     "apply FILE --to",
     "apply regions.toml",
     "customer list",

@@ -80,7 +80,7 @@ fn status_shows_hooks_and_names_the_hosts_with_open_interfaces() {
         status["problems"],
         json!([
             "on host1, eth1 has no limits: it is missing",
-            "an interface has no limits on host2; `weir status` on that host says why"
+            "an interface has no limits on host2; `weir --node NAME status` says why"
         ])
     );
 }

@@ -532,12 +532,36 @@ fn for_an_unseen_source_other_hosts_are_suggested() {
         "{page}"
     );
     assert!(
-        page.ends_with(
-            "\nother hosts may receive it:\n  weir --address http://198.18.2.1:7946 explain 198.18.0.7    # host2\n"
-        ),
+        page.ends_with(&format!(
+            "\nother hosts may receive it:\n  weir --node host2 --address {} explain 198.18.0.7\n  \
+             host3 cannot be asked: its daemon is not running\n",
+            unseen.address()
+        )),
         "{page}"
     );
     assert!(!output_of(&explaining(|_| {}), &ASK, 0).contains("other hosts"));
+}
+
+/// The mock ignores the member in a call, as a node of 0.8.0 does.
+#[test]
+fn the_data_of_an_older_node_is_not_shown_as_that_of_a_member() {
+    let daemon = explaining(|_| {});
+    for (words, code, reason) in [
+        (&ASK[..], 1, "older one"),
+        (&["status"], 1, "older one"),
+        (&["drain", "host2"], 2, "--node is only for"),
+    ] {
+        let output = daemon
+            .weir(words)
+            .args(["--node", "host2"])
+            .output()
+            .expect("weir runs");
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+        assert!(
+            output.stdout.is_empty() && text(&output.stderr).contains(reason),
+            "{output:?}"
+        );
+    }
 }
 
 #[test]

@@ -25,6 +25,44 @@ fn wait_until_in_force(fleet: &Secured, version: u64) {
     });
 }
 
+/// Checks that commands reach the member `far` through the node `near`.
+fn reach_through(fleet: &Secured, near: usize, far: usize, limits: &str) {
+    fleet
+        .local(near, &["replay", limits])
+        .expect(0, &["on 3 hosts\n"]);
+    let far = name(far);
+    let explained = fleet.local(near, &["explain", "203.0.113.7"]).printed();
+    let advice = format!("--node {far} explain 203.0.113.7");
+    assert!(
+        explained.contains(&format!("  weir {advice}\n")),
+        "{explained}"
+    );
+    let advice = Vec::from_iter(advice.split(' '));
+    fleet
+        .local(near, &advice)
+        .expect(0, &[&format!("at {far}")]);
+    fleet
+        .operator(near, READER, &advice)
+        .expect(0, &[&format!("at {far}")]);
+    for wanted in [&far, &name(near)] {
+        let status = fleet.local(near, &["--node", wanted, "status", "--json"]);
+        let status: serde_json::Value = serde_json::from_str(&status.output).unwrap();
+        assert_eq!(status["node"]["name"], **wanted);
+    }
+    for words in [
+        &["limits"][..],
+        &["nodes"],
+        &["top", "--json", "--ticks", "1"],
+    ] {
+        fleet
+            .local(near, &[words, &["--node", &far]].concat())
+            .expect(0, &["dns"]);
+    }
+    fleet
+        .local(near, &["--node", "edge-9", "status"])
+        .expect(1, &["no member is called"]);
+}
+
 #[test]
 fn a_secured_fleet_works_and_survives_rotation() {
     let mut fleet = Secured::start(PASSWORD, TOKEN, "info");
@@ -37,6 +75,7 @@ fn a_secured_fleet_works_and_survives_rotation() {
     let other = (leader + 1) % DAEMONS;
     fleet.operator(other, OPERATOR, &apply).expect(0, &["1"]);
     wait_until_in_force(&fleet, 1);
+    reach_through(&fleet, other, (leader + 2) % DAEMONS, apply[1]);
     fs::write(&limits, LIMITS.replace("10k", "20k")).unwrap();
     for daemon in 0..DAEMONS {
         let refused = fleet.operator(daemon, READER, &apply);
@@ -75,6 +114,11 @@ fn a_secured_fleet_works_and_survives_rotation() {
     fleet.daemons[leader] = None;
     let next = fleet.wait_for_leader(other, "ca-2", DAEMONS - 1);
     assert_ne!(next, leader);
+    let lost = name(leader);
+    let named = [format!("WITHOUT {lost}"), format!("cannot reach {lost}")];
+    fleet
+        .local(next, &["replay", apply[1]])
+        .expect(0, &[&named[0], &named[1]]);
     fleet.restart(leader);
     fleet.wait_for_leader(leader, "ca-2", DAEMONS);
     fs::write(&limits, LIMITS.replace("10k", "30k")).unwrap();

@@ -19,6 +19,12 @@ pub mod v1 {
 /// node.
 pub const MAX_REPLY_BYTES: usize = 64 << 20;
 
+/// Metadata key with the name or identity of the member that is to answer one of the [`MEMBER_CALLS`]. The response
+/// has the key too, unless the node is too old for it and has answered itself.
+pub const MEMBER_KEY: &str = "weir-member-bin";
+/// The calls of `Admin` whose replies have data of the answering node.
+pub const MEMBER_CALLS: [&str; 6] = ["Status", "Limits", "Overview", "Nodes", "Explain", "Demand"];
+
 /// Returns true if a leader has listed these members. Only then do they have reports and gates.
 #[must_use]
 pub fn is_from_leader(members: &[v1::Member]) -> bool {

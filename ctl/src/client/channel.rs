@@ -1,4 +1,4 @@
-//! A connection whose calls can run in another region.
+//! A connection whose calls can run in another region, or on another member.
 
 use std::task::{Context, Poll};
 
@@ -9,19 +9,26 @@ use tonic::{
         BoxFuture, Service, StdError,
         http::{Request, Response},
     },
+    metadata::MetadataValue,
     transport,
 };
-use weir_proto::regions::{REGION_KEY, REGIONAL_PATH};
+use weir_proto::{
+    admin::{MEMBER_CALLS, MEMBER_KEY, v1::admin_server},
+    regions::{REGION_KEY, REGIONAL_PATH},
+};
 
 use crate::responder::Responder;
 
 const WITHOUT_REGIONS: &str = "--region needs a node of Weir 0.6.0 or later, but this is an older one, or a gate without a fleet";
+const WITHOUT_MEMBERS: &str = "only a node newer than Weir 0.8.0 asks other members for you, but this is an older one, or a gate without a fleet";
 
-/// A connection to a node or a gate, with the region for its calls.
+/// A connection to a node or a gate, with the region and the member for its calls.
 #[derive(Clone, Debug)]
 pub(crate) struct Channel {
     connection: transport::Channel,
     region: Option<String>,
+    /// The name or identity of the member that answers the [`MEMBER_CALLS`].
+    member: Option<String>,
     responder: Responder,
 }
 
@@ -30,6 +37,7 @@ impl Channel {
         Self {
             connection,
             region: None,
+            member: None,
             responder,
         }
     }
@@ -38,8 +46,24 @@ impl Channel {
     pub(crate) fn in_region(&self, name: Option<&str>) -> Self {
         Self {
             region: name.map(str::to_owned),
+            member: None,
             ..self.clone()
         }
+    }
+
+    /// Returns the same connection for questions that the node passes on to this member of the region.
+    pub(crate) fn on_member(&self, name: Option<&str>) -> Self {
+        Self {
+            member: name.map(str::to_owned),
+            ..self.clone()
+        }
+    }
+
+    /// Returns the member that is to answer a call.
+    fn member_for(&self, request: &Request<Body>) -> Option<&str> {
+        let (service, call) = request.uri().path().strip_prefix('/')?.split_once('/')?;
+        let is_for_member = service == admin_server::SERVICE_NAME && MEMBER_CALLS.contains(&call);
+        self.member.as_deref().filter(|_| is_for_member)
     }
 
     pub(crate) const fn names_region(&self) -> bool {
@@ -47,6 +71,12 @@ impl Channel {
     }
 
     fn addressed(&self, mut request: Request<Body>) -> Result<Request<Body>, StdError> {
+        if let Some(member) = self.member_for(&request) {
+            let value = MetadataValue::<tonic::metadata::Binary>::from_bytes(member.as_bytes());
+            request
+                .headers_mut()
+                .insert(MEMBER_KEY, value.as_encoded_bytes().try_into()?);
+        }
         if let Some(region) = &self.region {
             request.headers_mut().insert(REGION_KEY, region.parse()?);
             *request.uri_mut() = request
@@ -69,6 +99,7 @@ impl Service<Request<Body>> for Channel {
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
+        let names_member = self.member_for(&request).is_some();
         let response = self
             .addressed(request)
             .map(|request| self.connection.call(request));
@@ -76,13 +107,18 @@ impl Service<Request<Body>> for Channel {
         let names_region = self.names_region();
         Box::pin(async move {
             let response = response?.await?;
-            if response.headers().contains_key(REGION_KEY) {
+            let headers = response.headers();
+            let code = Status::from_header_map(headers).map_or(Code::Ok, |status| status.code());
+            if headers.contains_key(REGION_KEY) {
                 responder.note_world();
-            } else if names_region
-                && Status::from_header_map(response.headers())
-                    .is_some_and(|status| status.code() == Code::Unimplemented)
-            {
+            } else if names_region && code == Code::Unimplemented {
                 return Err(Status::failed_precondition(WITHOUT_REGIONS).into());
+            }
+            let is_ignored = response.status().is_success()
+                && matches!(code, Code::Ok | Code::Unimplemented)
+                && !headers.contains_key(MEMBER_KEY);
+            if names_member && is_ignored {
+                return Err(Status::failed_precondition(WITHOUT_MEMBERS).into());
             }
             Ok(response)
         })

@@ -3,6 +3,7 @@
 mod advice;
 mod bans;
 mod known;
+mod other_hosts;
 mod unjudged;
 
 use std::{fmt::Write as _, net::IpAddr, process::ExitCode};
@@ -12,10 +13,10 @@ use weir_proto::admin::v1;
 use super::{print_json, with_client, world::WorldLimits};
 use crate::{
     cli::Cli,
-    client::{Client, ClientError},
+    client::ClientError,
     number::{about, for_each, short, span},
     table::{Align, Cell, Table, Tone, output_has_colour},
-    view::{Dropped, Explained, ExplainedExperiment, ExplainedLimit, Node, PastMinute},
+    view::{Dropped, Explained, ExplainedExperiment, ExplainedLimit, PastMinute},
 };
 
 /// Prints a node's data about a source.
@@ -27,8 +28,8 @@ pub(super) fn run(cli: &Cli, source: IpAddr) -> anyhow::Result<ExitCode> {
         let explained = Explained::from(reply);
         let is_known = cli.json || explained.limits.is_empty() || is_seen(&explained);
         let elsewhere = match is_known {
-            true => Vec::new(),
-            false => members(client).await,
+            true => String::new(),
+            false => other_hosts::suggest(client, &explained.node).await,
         };
         Ok((explained, elsewhere))
     })?;
@@ -38,47 +39,10 @@ pub(super) fn run(cli: &Cli, source: IpAddr) -> anyhow::Result<ExitCode> {
     } else {
         print!("{}", cli.hint(&page(&explained, output_has_colour())));
         world.print();
-        print!("{}", cli.hint(&others(&explained, &elsewhere, cli)));
+        print!("{}", cli.hint(&elsewhere));
     }
     Ok(ExitCode::SUCCESS)
 }
-
-/// Returns the other live members. If that fails, the answer is printed without them.
-async fn members(mut client: Client) -> Vec<Node> {
-    let status = client.status(v1::StatusRequest {}).await;
-    let members = status.map(|status| status.into_inner().members);
-    let live = members.unwrap_or_default().into_iter();
-    let live = live.filter(|member| member.live);
-    live.map(|member| Node::of(member.node)).collect()
-}
-
-/// Suggests commands for other hosts, which may receive the source's packets.
-fn others(explained: &Explained, members: &[Node], cli: &Cli) -> String {
-    let scheme = match cli.certificates.are_named() {
-        true => "https",
-        false => "http",
-    };
-    let others = members.iter();
-    let others = others.filter(|member| member.node != explained.node.node);
-    let others: Vec<&Node> = others.filter(|member| !member.address.is_empty()).collect();
-    if others.is_empty() {
-        return String::new();
-    }
-    let commands = others.iter().take(MAX_OTHER_HOSTS).map(|member| {
-        let Node { name, address, .. } = member;
-        let source = &explained.address;
-        format!("  weir --address {scheme}://{address} explain {source}    # {name}\n")
-    });
-    let more = match others.len().saturating_sub(MAX_OTHER_HOSTS) {
-        0 => String::new(),
-        more => format!("  and {more} more: `weir nodes`\n"),
-    };
-    let commands: String = commands.collect();
-    format!("\nother hosts may receive it:\n{commands}{more}")
-}
-
-/// Maximum number of suggested hosts.
-const MAX_OTHER_HOSTS: usize = 8;
 
 /// Returns true if packets of the source were sampled here.
 fn is_seen(explained: &Explained) -> bool {

@@ -49,7 +49,7 @@ use weir_model::names::printable_json;
 use weir_proto::admin::v1::{DocumentRequest, requests_client::RequestsClient};
 
 use crate::{
-    cli::{Cli, Command, LimitsCommand},
+    cli::{Cli, Command, Explained, LimitsCommand},
     client::{self, Channel, Client, ClientError},
     table::printable,
 };
@@ -59,11 +59,30 @@ const WRONG_USAGE: u8 = 2;
 
 /// Runs the command.
 pub(crate) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
-    if let Some(misuse) = world::misuse_of_region(cli) {
+    if let Some(misuse) = world::misuse_of_region(cli).or_else(|| misuse_of_node(cli)) {
         eprintln!("weir: {misuse}");
         return Ok(ExitCode::from(WRONG_USAGE));
     }
-    dispatch(cli).map_err(|error| standalone::with_remedy(cli, error))
+    match cli.member {
+        Some(_) => reading(dispatch(cli)),
+        None => dispatch(cli).map_err(|error| standalone::with_remedy(cli, error)),
+    }
+}
+
+/// Returns the reason why `--node` does not fit the command.
+fn misuse_of_node(cli: &Cli) -> Option<String> {
+    let shows_node = match &cli.command {
+        Command::Status | Command::Nodes | Command::Top(_) => true,
+        Command::Limits(arguments) => arguments.command.is_none(),
+        Command::Replay(arguments) => arguments.demand.is_none() && arguments.log.is_none(),
+        Command::Explain(arguments) => {
+            matches!(arguments.explained(), Ok(Explained::Source(_)) | Err(_))
+        }
+        _ => false,
+    };
+    (cli.member.is_some() && !shows_node).then(|| {
+        "--node is only for status, limits, nodes, top, the replay of recorded packets, and explain with an address; leave it out".to_owned()
+    })
 }
 
 fn dispatch(cli: &Cli) -> anyhow::Result<ExitCode> {

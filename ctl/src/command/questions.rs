@@ -204,7 +204,8 @@ pub(super) fn reply_at(cli: &Cli, address: &Address, kind: Kind) -> anyhow::Resu
 
 /// Connects to the node, or else to a gate without a node.
 pub(super) async fn connect(cli: &Cli) -> Result<Channel, ClientError> {
-    let address = gate_without_node(&cli.address).unwrap_or_else(|| cli.address.clone());
+    let gate = gate_without_node(&cli.address).filter(|_| cli.member.is_none());
+    let address = gate.unwrap_or_else(|| cli.address.clone());
     client::channel_at(cli, &address, cli.timeout).await
 }
 

@@ -1,26 +1,26 @@
 //! `weir replay`.
 
-use std::{fs, process::ExitCode, time::Duration};
+use std::{fs, process::ExitCode, sync::Arc};
 
 use anyhow::Context as _;
+use tokio::sync::Semaphore;
 use weir_language::{Draft, FileKind};
 use weir_proto::admin::v1;
 
-use super::{WRONG_USAGE, check::verdict, print_json, replay_requests, with_client};
+use super::{WRONG_USAGE, check::verdict, print_json, replay_requests, warn, with_runtime};
 use crate::{
     FAILED,
-    address::Address,
-    cli::{self, Certificates, Cli},
-    client::{self, Client, ClientError},
+    cli::{self, Cli},
+    client::{self, Channel, Client, ClientError, admin_on, cause},
     number::{counted, short, span},
     replay::{LimitOutcome, NodeRecord, Outcome, Record, SourceRecord, replay},
     source::MAX_FLEET_BYTES,
     table::{Align, Cell, Table, Tone, output_has_colour},
-    view::{Applied, UNKNOWN},
+    view::{Applied, Node, UNKNOWN},
 };
 
-/// Time limit for each member's answer.
-const MEMBER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum number of members that are asked at once. The others wait here, where their `--timeout` does not run yet.
+const MAX_OPEN_QUESTIONS: usize = 24;
 /// Maximum number of sources to request, over all limits.
 const SOURCES: u32 = 100;
 /// Settings of a limit that do not affect which traffic it matches.
@@ -91,9 +91,7 @@ pub(super) fn run(cli: &Cli, arguments: &cli::Replay) -> anyhow::Result<ExitCode
                 })?;
             (record, Vec::new())
         }
-        None => with_client(cli, async |client| {
-            recorded(client, &cli.certificates, document).await
-        })?,
+        None => with_runtime(recorded(cli, document))?,
     };
     if let Some(path) = &arguments.save {
         let text = serde_json::to_string(&record).context("cannot encode the record as JSON")?;
@@ -109,11 +107,9 @@ pub(super) fn run(cli: &Cli, arguments: &cli::Replay) -> anyhow::Result<ExitCode
 }
 
 /// Returns the recorded demand of all members, and the limits whose traffic would change.
-async fn recorded(
-    mut client: Client,
-    certificates: &Certificates,
-    document: String,
-) -> anyhow::Result<(Record, Vec<String>)> {
+async fn recorded(cli: &Cli, document: String) -> anyhow::Result<(Record, Vec<String>)> {
+    let channel = client::channel(cli, cli.timeout).await?;
+    let mut client = admin_on(channel.clone());
     let request = v1::OverviewRequest {
         top: SOURCES,
         ..v1::OverviewRequest::default()
@@ -131,19 +127,25 @@ async fn recorded(
     let members = overview.fleet.unwrap_or_default().members.into_iter();
     let nodes = members.filter_map(|member| member.node);
     // The requests run in parallel, since each missing host costs the whole time limit.
+    let slots = Arc::new(Semaphore::new(MAX_OPEN_QUESTIONS));
     let questions: Vec<_> = nodes
         .filter(|node| node.id != asked.id)
         .map(|node| {
-            (
-                node.name,
-                tokio::spawn(demand(node.address, certificates.clone())),
-            )
+            let Node { node, name, .. } = Node::of(Some(node));
+            let answer = demand(channel.on_member(Some(&node)), slots.clone());
+            (name, tokio::spawn(answer))
         })
         .collect();
     for (name, answer) in questions {
-        match answer.await.ok().flatten() {
-            Some(demand) => record.nodes.push(NodeRecord::of(name, demand)),
-            None => record.missing.push(name),
+        match answer.await? {
+            Ok(demand) => record.nodes.push(NodeRecord::of(name, demand)),
+            Err(error) => {
+                warn(
+                    cli,
+                    &format!("the demand of {name} is missing: {}", cause(&error)),
+                );
+                record.missing.push(name);
+            }
         }
     }
     let changed = changed(client, document).await?;
@@ -161,20 +163,11 @@ fn source(source: v1::OverviewSource) -> SourceRecord {
     }
 }
 
-/// Asks a member, with TLS if there is a certificate.
-async fn demand(address: String, certificates: Certificates) -> Option<v1::DemandReply> {
-    if address.is_empty() {
-        return None;
-    }
-    let address = if certificates.are_named() {
-        Address::Https(address)
-    } else {
-        Address::Http(format!("http://{address}"))
-    };
-    let client = client::connect_to_member(&address, &certificates, MEMBER_TIMEOUT).await;
-    let mut client = client.ok()?;
-    let reply = client.demand(v1::DemandRequest {}).await.ok()?;
-    Some(reply.into_inner())
+/// Asks a member through the node, once one of the slots is free.
+async fn demand(of_member: Channel, slots: Arc<Semaphore>) -> anyhow::Result<v1::DemandReply> {
+    let _slot = slots.acquire().await?;
+    let reply = admin_on(of_member).demand(v1::DemandRequest {}).await;
+    Ok(reply.map_err(ClientError::from)?.into_inner())
 }
 
 async fn changed(mut client: Client, document: String) -> anyhow::Result<Vec<String>> {

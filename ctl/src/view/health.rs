@@ -78,7 +78,7 @@ fn described(ailment: Ailment, hosts: &str, first: &v1::Member) -> String {
             "the log of {hosts} is blocked, and loses lines; check the program that reads it"
         ),
         Ailment::RejectedFile => format!(
-            "the node of {hosts} has rejected an edited file; `weir status` there names the file and its problem"
+            "the node of {hosts} has rejected an edited file; `weir --node NAME status` names the file and its problem"
         ),
         Ailment::WrongClock => {
             let offset_ms = first.clock_offset_ms.unwrap_or_default();

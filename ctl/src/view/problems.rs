@@ -115,7 +115,7 @@ fn open_interfaces(status: &v1::StatusReply) -> Vec<String> {
     let others = Vec::from_iter(others.map(|node| node.name.as_str()));
     problems.extend((!others.is_empty()).then(|| {
         format!(
-            "an interface has no limits on {}; `weir status` on that host says why",
+            "an interface has no limits on {}; `weir --node NAME status` says why",
             others.join(", ")
         )
     }));

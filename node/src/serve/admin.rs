@@ -1,4 +1,5 @@
-//! The operators' gRPC service. Requests that only the leader can answer are forwarded to it.
+//! The operators' gRPC service. Requests that only the leader can answer are forwarded to it, and those that name a
+//! member to that one.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -11,6 +12,7 @@ use tokio::{
 };
 use tonic::{
     Request, Response, Status,
+    metadata::MetadataValue,
     transport::{Channel, Endpoint},
 };
 use weir_console::access::RequestLimiter;
@@ -19,7 +21,7 @@ use weir_model::NodeId;
 use weir_proto::{
     MAX_MESSAGE_BYTES,
     admin::{
-        MAX_REPLY_BYTES,
+        MAX_REPLY_BYTES, MEMBER_KEY,
         v1::{
             self,
             admin_client::AdminClient,
@@ -30,7 +32,10 @@ use weir_proto::{
 };
 use weir_tls::{Expected, Role};
 
-use super::merge::MergeLocal;
+use super::{
+    merge::MergeLocal,
+    named_member::{self, FLEET_DATA_TIMEOUT, OWN_DATA_TIMEOUT},
+};
 use crate::rpc::{
     DaemonRequest, Leader, Reply, RequestSender,
     author::set_author,
@@ -164,6 +169,36 @@ impl AdminService {
             Ok(leaders) => leaders.into_inner().merge_local(own),
             Err(_) => own.mark_local_only(),
         }))
+    }
+
+    /// Replies with `here`, unless the request names another member, which is then asked with `there`. That member
+    /// lets this node only read, unless `there` marks the request as forwarded.
+    async fn reply_of_named<M, T>(
+        &self,
+        request: Request<M>,
+        time_limit: Duration,
+        here: impl AsyncFnOnce(Request<M>) -> Result<Response<T>, Status>,
+        there: impl AsyncFnOnce(AdminClient<Channel>, M) -> Result<Response<T>, Status>,
+    ) -> Result<Response<T>, Status> {
+        let Some(wanted) = named_member::wanted_by(&request)? else {
+            return here(request).await;
+        };
+        // This node's copy of the roster needs no leader.
+        let (Reply::Complete(status) | Reply::LocalOnly(status, _)) =
+            self.ask(DaemonRequest::Status).await?
+        else {
+            return Err(Status::unavailable("this node has no list of members now"));
+        };
+        let mut response = match named_member::find(status, &wanted)? {
+            Some(member) => {
+                let call = async |client| there(client, request.into_inner()).await;
+                Response::new(named_member::ask(&member, &self.security, time_limit, call).await?)
+            }
+            None => here(request).await?,
+        };
+        let wanted = MetadataValue::from_bytes(wanted.as_bytes());
+        response.metadata_mut().insert_bin(MEMBER_KEY, wanted);
+        Ok(response)
     }
 
     async fn send(&self, daemon_request: DaemonRequest) -> Result<(), Status> {
@@ -330,10 +365,19 @@ impl Admin for AdminService {
         request: Request<v1::StatusRequest>,
     ) -> Result<Response<v1::StatusReply>, Status> {
         check_permission(&request, Role::Read)?;
-        self.reply_or_forward(
+        let here = async |request| {
+            self.reply_or_forward(
+                request,
+                |_, reply_to| DaemonRequest::Status(reply_to),
+                async |mut leader, request| leader.status(request).await,
+            )
+            .await
+        };
+        self.reply_of_named(
             request,
-            |_, reply_to| DaemonRequest::Status(reply_to),
-            async |mut leader, request| leader.status(request).await,
+            FLEET_DATA_TIMEOUT,
+            here,
+            async |mut member, message| member.status(message).await,
         )
         .await
     }
@@ -354,17 +398,26 @@ impl Admin for AdminService {
         request: Request<v1::LimitsRequest>,
     ) -> Result<Response<v1::LimitsReply>, Status> {
         check_permission(&request, Role::Read)?;
-        self.reply_or_forward(
+        let here = async |request| {
+            self.reply_or_forward(
+                request,
+                |request: v1::LimitsRequest, reply_to| DaemonRequest::Limits {
+                    top: request.top.try_into().unwrap_or(usize::MAX),
+                    reply_to,
+                },
+                async |mut leader, mut request| {
+                    // The sources in the reply are those of this node.
+                    request.get_mut().top = 0;
+                    leader.limits(request).await
+                },
+            )
+            .await
+        };
+        self.reply_of_named(
             request,
-            |request, reply_to| DaemonRequest::Limits {
-                top: request.top.try_into().unwrap_or(usize::MAX),
-                reply_to,
-            },
-            async |mut leader, mut request| {
-                // The sources in the reply are those of this node.
-                request.get_mut().top = 0;
-                leader.limits(request).await
-            },
+            FLEET_DATA_TIMEOUT,
+            here,
+            async |mut member, message| member.limits(message).await,
         )
         .await
     }
@@ -374,14 +427,23 @@ impl Admin for AdminService {
         request: Request<v1::OverviewRequest>,
     ) -> Result<Response<v1::OverviewReply>, Status> {
         check_permission(&request, Role::Read)?;
-        self.reply_or_forward(
+        let here = async |request| {
+            self.reply_or_forward(
+                request,
+                DaemonRequest::Overview,
+                async |mut leader, mut request| {
+                    // The sources in the reply are those of this node.
+                    request.get_mut().top = 0;
+                    leader.overview(request).await
+                },
+            )
+            .await
+        };
+        self.reply_of_named(
             request,
-            DaemonRequest::Overview,
-            async |mut leader, mut request| {
-                // The sources in the reply are those of this node.
-                request.get_mut().top = 0;
-                leader.overview(request).await
-            },
+            FLEET_DATA_TIMEOUT,
+            here,
+            async |mut member, message| member.overview(message).await,
         )
         .await
     }
@@ -397,12 +459,27 @@ impl Admin for AdminService {
         })?;
         // Otherwise a reader could search for addresses of the looser arm.
         let shows_arms = check_permission(&request, Role::Operate).is_ok();
-        let reply = self.ask(|reply_to| DaemonRequest::Explain {
-            source,
-            shows_arms,
-            reply_to,
-        });
-        Ok(Response::new(reply.await?))
+        let here = async |_| {
+            let reply = self.ask(|reply_to| DaemonRequest::Explain {
+                source,
+                shows_arms,
+                reply_to,
+            });
+            Ok(Response::new(reply.await?))
+        };
+        self.reply_of_named(
+            request,
+            OWN_DATA_TIMEOUT,
+            here,
+            async |mut member, message| {
+                let request = match shows_arms {
+                    true => forwarded_request(message),
+                    false => Request::new(message),
+                };
+                member.explain(request).await
+            },
+        )
+        .await
     }
 
     async fn demand(
@@ -410,7 +487,14 @@ impl Admin for AdminService {
         request: Request<v1::DemandRequest>,
     ) -> Result<Response<v1::DemandReply>, Status> {
         check_permission(&request, Role::Read)?;
-        Ok(Response::new(self.ask(DaemonRequest::Demand).await?))
+        let here = async |_| Ok(Response::new(self.ask(DaemonRequest::Demand).await?));
+        self.reply_of_named(
+            request,
+            OWN_DATA_TIMEOUT,
+            here,
+            async |mut member, message| member.demand(message).await,
+        )
+        .await
     }
 
     async fn nodes(
@@ -418,10 +502,19 @@ impl Admin for AdminService {
         request: Request<v1::NodesRequest>,
     ) -> Result<Response<v1::NodesReply>, Status> {
         check_permission(&request, Role::Read)?;
-        self.reply_or_forward(
+        let here = async |request| {
+            self.reply_or_forward(
+                request,
+                |_, reply_to| DaemonRequest::Nodes(reply_to),
+                async |mut leader, request| leader.nodes(request).await,
+            )
+            .await
+        };
+        self.reply_of_named(
             request,
-            |_, reply_to| DaemonRequest::Nodes(reply_to),
-            async |mut leader, request| leader.nodes(request).await,
+            FLEET_DATA_TIMEOUT,
+            here,
+            async |mut member, message| member.nodes(message).await,
         )
         .await
     }
@@ -442,6 +535,9 @@ mod tests {
             let (name, body) = call.split_once("Status> {").expect("a call");
             let first = body.trim_start();
             assert!(first.starts_with("check_permission(&request, "), "{name}");
+            let is_named = |call: &&str| name.starts_with(&format!("{}(", call.to_lowercase()));
+            let is_for_members = weir_proto::admin::MEMBER_CALLS.iter().any(is_named);
+            assert_eq!(body.contains("reply_of_named"), is_for_members, "{name}");
         }
     }
 

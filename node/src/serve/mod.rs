@@ -10,6 +10,7 @@ pub mod http;
 pub mod local;
 pub mod locks;
 mod merge;
+mod named_member;
 pub mod offenders;
 pub mod questions;
 pub mod regions;

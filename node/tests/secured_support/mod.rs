@@ -177,6 +177,14 @@ impl Secured {
         Ran::of(&mut command)
     }
 
+    /// Runs `weir` on a daemon's local socket, without a certificate.
+    pub fn local(&self, daemon: usize, words: &[&str]) -> Ran {
+        let socket = self.path(&format!("{}.sock", name(daemon)));
+        let mut command = Command::new(weir());
+        command.env("WEIR_ADDRESS", format!("unix:{}", socket.display()));
+        Ran::of(command.args(words).stdin(Stdio::null()))
+    }
+
     /// Returns the command `weir` without a certificate.
     pub fn stranger(&self, daemon: usize, words: &[&str]) -> Command {
         let mut command = Command::new(weir());
