@@ -40,10 +40,10 @@ fn reach_through(fleet: &Secured, near: usize, far: usize, limits: &str) {
     let advice = Vec::from_iter(advice.split(' '));
     fleet
         .local(near, &advice)
-        .expect(0, &[&format!("at {far}")]);
+        .expect(0, &[&format!("203.0.113.7: {far} ")]);
     fleet
         .operator(near, READER, &advice)
-        .expect(0, &[&format!("at {far}")]);
+        .expect(0, &[&format!("203.0.113.7: {far} ")]);
     for wanted in [&far, &name(near)] {
         let status = fleet.local(near, &["--node", wanted, "status", "--json"]);
         let status: serde_json::Value = serde_json::from_str(&status.output).unwrap();
