@@ -103,6 +103,11 @@ fn commands_run_in_the_source_or_in_the_named_region() {
     let mut world = World::unjoined_with_certificates();
     check_joining(&world);
     world.add_node("eu");
+    wait_until("a named member of another region answers", || {
+        let ran = weir(&world, "us", "status --region eu --node eu-2 --json");
+        serde_json::from_str(&ran.output)
+            .is_ok_and(|status: Value| status["node"]["name"] == "eu-2")
+    });
     check_revisions(&world);
     check_records(&world);
     check_roles(&world);

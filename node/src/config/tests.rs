@@ -411,7 +411,7 @@ fn invalid_values_are_reported_with_advice() {
             "1:9: error: \"Edge\" is not a name: 1 to 63 of a-z, 0-9 and -; write \"edge\"",
         ),
         (
-            "interfaces = []\nmanagement = []\n[coordinator]\nkind = \"embedded\"\n".to_owned(),
+            "interfaces = []\nmanagement = [{ ports = [22], from = [\"::/0\"] }]\n[coordinator]\nkind = \"embedded\"\n".to_owned(),
             "1:14: error: `interfaces` is empty, but a host alone needs at least one; write it like [\"eth0\"]; `ip link` lists them",
         ),
         (
