@@ -7,10 +7,10 @@ use std::{
 
 use thiserror::Error;
 
-use crate::{
-    SecretError,
-    identity::{Identity, IdentityError},
-};
+use crate::identity::{Identity, IdentityError};
+
+/// Minimum length of a line in a fleet's secret file.
+pub(crate) const MIN_SECRET_CHARACTERS: usize = 32;
 
 /// The reason why a file cannot be used.
 #[derive(Debug, Error)]
@@ -96,6 +96,34 @@ pub enum TlsError {
         /// The reason.
         reason: String,
     },
+}
+
+/// The reason why a text is no secret file.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum SecretError {
+    /// It has only white space.
+    #[error("it is empty")]
+    Empty,
+    /// A line could be guessed.
+    #[error(
+        "line {line} has {found} characters, expected at least {}",
+        MIN_SECRET_CHARACTERS
+    )]
+    Short {
+        /// The number of the line.
+        line: usize,
+        /// Its length.
+        found: usize,
+    },
+    /// A line looks like a comment, which would become a secret that others can guess.
+    #[error("line {0} begins with `#`, but the file cannot have comments")]
+    Comment(usize),
+    /// It has further lines.
+    #[error("it has {0} lines, expected one, or two during a change of the secret")]
+    TooManyLines(usize),
+    /// It has another encoding, or random bytes.
+    #[error("it is not text in UTF-8")]
+    Encoding,
 }
 
 impl TlsError {

@@ -8,7 +8,10 @@ use std::{
 use aws_lc_rs::hkdf::{HKDF_SHA256, Prk, Salt};
 use weir_system::random_number;
 
-use crate::{TlsError, pem::read};
+use crate::{
+    error::{MIN_SECRET_CHARACTERS, SecretError, TlsError},
+    pem::read,
+};
 
 /// The salt of HKDF. Hosts of all releases must agree on it and on the labels below.
 const SALT: &[u8] = b"weir fleet secret";
@@ -30,34 +33,6 @@ pub struct FleetSecret {
 #[derive(Clone)]
 pub(crate) struct Line(Prk);
 
-/// The reason why a text is no secret file.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SecretError {
-    /// It has only white space.
-    #[error("it is empty")]
-    Empty,
-    /// A line could be guessed.
-    #[error(
-        "line {line} has {found} characters, expected at least {}",
-        FleetSecret::MIN_CHARACTERS
-    )]
-    Short {
-        /// The number of the line.
-        line: usize,
-        /// Its length.
-        found: usize,
-    },
-    /// A line looks like a comment, which would become a secret that others can guess.
-    #[error("line {0} begins with `#`, but the file cannot have comments")]
-    Comment(usize),
-    /// It has further lines.
-    #[error("it has {0} lines, expected one, or two during a change of the secret")]
-    TooManyLines(usize),
-    /// It has another encoding, or random bytes.
-    #[error("it is not text in UTF-8")]
-    Encoding,
-}
-
 impl FleetSecret {
     /// The file that is used if none is named.
     pub const DEFAULT_PATH: &str = "/etc/weir/fleet.secret";
@@ -66,7 +41,7 @@ impl FleetSecret {
     /// The name in the certificate of an operator who has the secret.
     pub const OPERATOR: &str = "holder of the secret";
     /// Minimum length of a line. A file with a shorter one is refused.
-    pub const MIN_CHARACTERS: usize = 32;
+    pub const MIN_CHARACTERS: usize = MIN_SECRET_CHARACTERS;
 
     /// Returns the content of a new secret file: 32 random bytes in hex.
     ///

@@ -1,6 +1,10 @@
 //! The proof that a server demands from others, and its sources: certificates, a secret file, or the seed.
 
-use std::{io, net::SocketAddr, path::Path};
+use std::{
+    io,
+    net::{SocketAddr, ToSocketAddrs as _},
+    path::Path,
+};
 
 use tracing::warn;
 use weir_model::NodeId;
@@ -172,7 +176,26 @@ impl Protection {
     }
 }
 
-pub(crate) fn is_loopback(address: &SocketAddr) -> bool {
+impl Settings {
+    /// Checks that a server with `peers` and without `tls` could protect its port. It looks up their names if that
+    /// matters.
+    ///
+    /// # Errors
+    ///
+    /// [`StartError::Unprotected`] or [`StartError::Secret`].
+    pub fn check_secret(&self) -> Result<(), StartError> {
+        if self.peers.is_empty() || self.tls.is_some() {
+            return Ok(());
+        }
+        let check = |is_local| Protection::of_peers(self, is_local, &mut drop).map(drop);
+        check(false).or_else(|_| {
+            let listed = (self.peers.iter()).flat_map(|name| name.trim().to_socket_addrs());
+            check(is_local(self.listen, &Vec::from_iter(listed.flatten())))
+        })
+    }
+}
+
+fn is_loopback(address: &SocketAddr) -> bool {
     address.ip().to_canonical().is_loopback()
 }
 

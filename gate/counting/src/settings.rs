@@ -2,7 +2,7 @@
 
 use std::{
     io,
-    net::{SocketAddr, TcpListener, ToSocketAddrs as _},
+    net::{SocketAddr, TcpListener},
     path::PathBuf,
     sync::Arc,
     time::Duration,
@@ -11,8 +11,6 @@ use std::{
 use thiserror::Error;
 use tokio::sync::watch;
 use weir_tls::FleetSecret;
-
-use crate::protection::{Protection, is_local};
 
 /// Default of [`Settings::max_keys`].
 pub const DEFAULT_MAX_KEYS: usize = 1_000_000;
@@ -65,25 +63,6 @@ impl Default for Settings {
             max_keys: DEFAULT_MAX_KEYS,
             timeout: DEFAULT_TIMEOUT,
         }
-    }
-}
-
-impl Settings {
-    /// Checks that a server with `peers` and without `tls` could protect its port. It looks up their names if that
-    /// matters.
-    ///
-    /// # Errors
-    ///
-    /// [`StartError::Unprotected`] or [`StartError::Secret`].
-    pub fn check_secret(&self) -> Result<(), StartError> {
-        if self.peers.is_empty() || self.tls.is_some() {
-            return Ok(());
-        }
-        let check = |is_local| Protection::of_peers(self, is_local, &mut drop).map(drop);
-        check(false).or_else(|_| {
-            let listed = (self.peers.iter()).flat_map(|name| name.trim().to_socket_addrs());
-            check(is_local(self.listen, &Vec::from_iter(listed.flatten())))
-        })
     }
 }
 
