@@ -313,6 +313,8 @@ fn flags_take_precedence_over_the_file() {
         fleet: Some("other".to_owned()),
         interfaces: vec!["eth9".to_owned()],
         state_dir: Some("/other".into()),
+        secret_file: Some("/other.secret".into()),
+        insecure: Some(false),
         name: Some("other".to_owned()),
         admin_socket: Some("/other.sock".into()),
         zookeeper: Some("other:1".to_owned()),
@@ -323,8 +325,12 @@ fn flags_take_precedence_over_the_file() {
         bpffs: Some("/other/bpf".into()),
         zone: None,
     };
-    for text in [FULL, "management = [{ ports = [22], from = [\"::/0\"] }]\n"] {
+    let short =
+        "insecure = true\nsecret_file = '/a'\nmanagement = [{ ports = [22], from = [\"::/0\"] }]\n";
+    for text in [FULL, short] {
         let config = parse(text, &host(), &overrides).unwrap();
+        assert_eq!(config.secret_file, overrides.secret_file);
+        assert!(!config.is_insecure);
         assert_eq!(
             (config.fleet.as_str(), config.node.name.as_str()),
             ("other", "other")
