@@ -415,6 +415,10 @@ fn metrics_need_the_token_and_readiness_a_policy() {
     assert!(!daemon.log().contains("canary"), "{}", daemon.log());
     drop(daemon);
     remember(&host, THIS_NODE, true);
+    let config = host.node_file(&format!("{EMBEDDED}{http}public_metrics = true\n"));
     let _daemon = host.start(&config);
     wait_until("it is ready", || status("/readyz", "") == "200");
+    assert_eq!(status("/metrics", ""), "200");
+    assert_eq!(status("/events", ""), "401", "the console stays closed");
+    assert_eq!(status("/customers", ""), "303", "a page leads to /login");
 }

@@ -27,6 +27,8 @@ pub struct AccessSettings {
     pub security: Security,
     /// The access token; `None` if none is needed.
     pub token: Option<Secret>,
+    /// True if a node's metrics need no access token.
+    pub has_public_metrics: bool,
 }
 
 /// Checks the requests of a running server.
@@ -131,6 +133,7 @@ mod tests {
         let guard = AccessSettings {
             security: Security::Plain,
             token: Some(token),
+            has_public_metrics: false,
         };
         let printed = format!("{guard:?}");
         assert!(!printed.contains("horse"), "{printed}");

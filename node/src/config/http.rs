@@ -16,6 +16,8 @@ pub struct HttpSettings {
     pub tls: Option<TlsFiles>,
     /// The file whose first line is the access token that clients have to send.
     pub token_file: Option<PathBuf>,
+    /// True if `/metrics` needs no access token.
+    pub has_public_metrics: bool,
 }
 
 /// Reads `[http]`; `Some(None)` if the daemon does not serve HTTP.
@@ -28,16 +30,18 @@ pub(super) fn read(root: &mut Table<'_>, overrides: &Overrides) -> Option<Option
     };
     let tls = table.optional_as("tls", server);
     let token_file = table.optional_as("token_file", absolute_path);
-    let insecure = match table.optional("insecure") {
-        Some(value) => value.boolean(),
-        None => Some(false),
-    };
+    let [insecure, public_metrics] = ["insecure", "public_metrics"].map(|key| {
+        table
+            .optional(key)
+            .map_or(Some(false), |value| value.boolean())
+    });
     table.finish();
     let listen = match overrides.http_listen {
         Some(listen) => Some(listen),
         None => in_file?,
     };
     let (tls, token_file, insecure) = (tls?, token_file?, insecure?);
+    let has_public_metrics = public_metrics?;
     let Some(listen) = listen else {
         return Some(None);
     };
@@ -59,6 +63,7 @@ pub(super) fn read(root: &mut Table<'_>, overrides: &Overrides) -> Option<Option
         listen,
         tls,
         token_file,
+        has_public_metrics,
     }))
 }
 

@@ -85,16 +85,17 @@ fn router(
     stores: Stores,
     period: Duration,
 ) -> Router {
+    let has_public_metrics = guard.has_public_metrics;
     let guard = guard.begin(Host::Node);
     let service = AdminService::new(request_sender.clone(), fleet);
     let console = console::routes(&guard, service, request_sender.clone(), stores, period);
-    Router::new()
-        .route("/metrics", get(metrics))
-        // The routes above need the token. Health checks work without it.
-        .route_layer(middleware::from_fn_with_state(
-            guard.clone(),
-            access::require_token,
-        ))
+    let mut monitoring = Router::new().route("/metrics", get(metrics));
+    if !has_public_metrics {
+        let token = middleware::from_fn_with_state(guard.clone(), access::require_token);
+        monitoring = monitoring.route_layer(token);
+    }
+    // Health checks work without the token.
+    monitoring
         .route("/healthz", get(health))
         .route("/readyz", get(readiness))
         .with_state(request_sender)

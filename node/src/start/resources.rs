@@ -286,7 +286,11 @@ fn guard(config: &NodeConfig, user: &Unprivileged) -> anyhow::Result<AccessSetti
         }
         None => None,
     };
-    Ok(AccessSettings { security, token })
+    Ok(AccessSettings {
+        security,
+        token,
+        has_public_metrics: http.has_public_metrics,
+    })
 }
 
 /// Warns about files that cannot be read again after a rotation.
