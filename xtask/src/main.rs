@@ -15,6 +15,8 @@ mod hosts;
 mod metadata;
 mod output;
 mod package;
+#[cfg(test)]
+mod postinst_tests;
 mod programs;
 mod release;
 mod release_number;

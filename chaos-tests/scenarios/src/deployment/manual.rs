@@ -5,7 +5,7 @@ use std::fs;
 use anyhow::{Context as _, Result, ensure};
 
 use super::{repository, terminal::Terminal};
-use crate::documents::{self, Step};
+use crate::documents::{self, Scp, Step};
 
 /// A document, by its path in the workspace.
 #[derive(Clone, Copy, Debug)]
@@ -34,15 +34,15 @@ impl Manual {
                 Step::File { name, text } => files.push((name, text)),
                 Step::Command(shown) if !documents::is_chore(&shown.text) => {
                     let chosen = match shown.remark.as_deref() {
-                        Some("first machine") => &mut machines[..1],
-                        Some("second machine") => &mut machines[1..2],
-                        _ => &mut *machines,
+                        Some("first machine") => 0..1,
+                        Some("second machine") => 1..2,
+                        _ => 0..machines.len(),
                     };
-                    for terminal in chosen {
+                    for own in chosen {
                         for (name, text) in &files {
-                            terminal.write(name, text)?;
+                            machines[own].write(name, text)?;
                         }
-                        outputs.push(enter(terminal, &shown.text).context(self.0)?);
+                        outputs.push(enter(machines, own, &shown.text).context(self.0)?);
                     }
                     files.clear();
                 }
@@ -58,11 +58,14 @@ impl Manual {
     }
 }
 
-/// Runs a command. A reader repeats `weir status` until the fleet works.
-fn enter(terminal: &mut Terminal, command: &str) -> Result<String> {
-    if command.ends_with("weir status") {
-        terminal.until(command, "")
+/// Runs a command on the machine `own`. A reader repeats `weir status` until the fleet works.
+pub(super) fn enter(machines: &mut [Terminal], own: usize, command: &str) -> Result<String> {
+    if let Some(scp) = Scp::parse(command, own) {
+        let receiver = machines[scp.from].run(&scp.sender())?;
+        machines[scp.to].run(&receiver)
+    } else if command.ends_with("weir status") {
+        machines[own].until(command, "")
     } else {
-        terminal.run(command)
+        machines[own].run(command)
     }
 }

@@ -10,11 +10,14 @@
 //! | `by CHORE` | run in that chore |
 //! | `not run` | need a program that the tests cannot install, which the document must tell its reader |
 //!
+//! `scp` copies a file between the two machines, 192.0.2.11 and 192.0.2.12.
+//!
 //! Chores (`cargo xtask …`), commands that build and install Weir, and commands within sentences are not run.
 //! Instead each is called with all its options and `--help`, to check that it exists.
 
 mod markdown;
 mod place;
+mod scp;
 mod shell;
 
 use std::{
@@ -30,6 +33,7 @@ use self::{markdown::ShownCommand, place::Machines, shell::Outcome};
 pub(crate) use self::{
     markdown::{Step, steps},
     place::ENVOY_DIRECTORY,
+    scp::Scp,
     shell::Shell,
 };
 use crate::{
@@ -200,6 +204,18 @@ impl<'a> DocumentShells<'a> {
     }
 
     fn enter_at(&mut self, place: Place, command: &str) -> Result<Outcome> {
+        if let Place::Machine(own) = place
+            && let Some(scp) = Scp::parse(command, own)
+        {
+            let sent = self.enter_at(Place::Machine(scp.from), &scp.sender())?;
+            return match (sent.status, self.shells.get_mut(&Place::Machine(scp.to))) {
+                (Some(0), Some(receiver)) => receiver.command(sent.output.trim()),
+                (Some(0), None) => {
+                    anyhow::bail!("{command}: no command has run on that machine yet")
+                }
+                _ => Ok(sent),
+            };
+        }
         let mut files = Vec::new();
         let shell = match self.shells.entry(place) {
             Entry::Occupied(shell) => shell.into_mut(),

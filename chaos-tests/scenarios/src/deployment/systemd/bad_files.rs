@@ -43,6 +43,9 @@ pub(super) fn of_node(machine: &mut Terminal) -> Result<()> {
         r#"/^servers/a auth = { user = "weir", password_file = "/etc/weir/absent" }"#,
     ))?;
     fails_once(machine, "weir-node", "/etc/weir/absent")?;
+    machine.run_all(&[&edit(""), "mv /etc/weir/fleet.secret ."])?;
+    fails_once(machine, "weir-node", "weir secret new")?;
+    machine.run("mv fleet.secret /etc/weir/")?;
 
     machine.run_all(&[&edit("s/:2181/:2182/"), "systemctl restart weir-node"])?;
     logs_once(machine, "weir-node", "cannot use this ZooKeeper server")?;

@@ -8,7 +8,7 @@ use std::{fs, net::SocketAddr, path::Path, process::Command};
 use anyhow::{Context as _, Result};
 
 use super::{
-    manual::Manual,
+    manual::{self, Manual},
     repository,
     sandbox::{HOSTS, ROUTER, Sandbox},
     secrets,
@@ -62,7 +62,17 @@ pub(crate) fn test(older: Option<&Path>, findings: &mut Vec<Finding>) -> Result<
         progress::step("upgrade", || {
             let gates = HOSTS.map(|host| SocketAddr::from((host, 80)));
             findings.extend(upgrade::under_load(&sandbox, &service, &gates, || {
-                machines.iter_mut().try_for_each(upgrade)
+                refuses_without_secret(&mut machines[0])?;
+                for machine in &mut machines {
+                    UNITS.follow("First round", machine)?;
+                    upgrade(machine)?;
+                }
+                for machine in &mut machines {
+                    UNITS.follow("Second round", machine)?;
+                }
+                machines[0]
+                    .until("weir status --json", r#""is_closed":true"#)
+                    .map(drop)
             })?);
             Ok(())
         })?;
@@ -129,12 +139,15 @@ fn form_fleet(machines: &mut [Terminal; 3]) -> Result<()> {
         // Older packages have no gate file.
         machine.run(r#"mkdir -p /etc/weir; [ -e /etc/weir/gate.toml ] || echo 'http.listen = "[::]:80"' >/etc/weir/gate.toml"#)?;
     }
+    // Older packages cannot make the secret, and ignore its file.
+    machines[0].run(r#"weir secret --help || weir() { if [ $1 = secret ]; then tr -d - </proc/sys/kernel/random/uuid | install -m 0600 /dev/stdin /etc/weir/fleet.secret; else command weir "$@"; fi; }"#)?;
     TUTORIAL.follow_on("2. Start ZooKeeper", &mut machines[..2])?;
     TUTORIAL.follow_on("3. Two hosts, one budget", &mut machines[..2])?;
     TUTORIAL.follow_on("4. Add a gate to each host", &mut machines[..2])?;
     let node_file =
         machines[1].run("sed 's/edge-2/edge-3/; s/2.12:/2.13:/' /etc/weir/node.toml")?;
     machines[2].write("/etc/weir/node.toml", &format!("{node_file}\n"))?;
+    manual::enter(machines, 0, "scp /etc/weir/fleet.secret edge-3:/etc/weir/")?;
     machines[2].run("systemctl enable --now weir-node")?;
     let host_file =
         format!("[http]\nlisten = \"[::]:80\"\n[client]\ntrusted_proxies = [\"{ROUTER}\"]\n");
@@ -153,6 +166,23 @@ fn form_fleet(machines: &mut [Terminal; 3]) -> Result<()> {
         machine.until("weir voters | grep -c edge-", "3")?;
     }
     Ok(())
+}
+
+/// Checks that an upgrade on a machine without the secret fails, names the rounds, and leaves the daemon running.
+fn refuses_without_secret(machine: &mut Terminal) -> Result<()> {
+    machine.run("daemon=$(systemctl show -P MainPID weir-node); mv /etc/weir/fleet.secret .")?;
+    machine.fails(
+        &format!("dpkg --install target/debian/{PACKAGE}"),
+        "two rounds",
+    )?;
+    machine.run_all(&[
+        "[ $(systemctl show -P MainPID weir-node) = $daemon ]",
+        READY,
+        "mv fleet.secret /etc/weir/",
+    ])?;
+    UNITS.follow("First round", machine)?;
+    machine.run("dpkg --configure weir && sleep 6")?;
+    machine.until("weir status", "").map(drop)
 }
 
 /// Upgrades a machine, and checks that both programs were replaced and the operator's file was kept.
