@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum};
 
 /// The commit of the last release, from which a fleet must upgrade host by host.
 pub const LAST_RELEASE: &str = "df983654";
@@ -10,10 +10,19 @@ pub const LAST_RELEASE: &str = "df983654";
 /// The commands of `upgrade`.
 #[derive(Debug, Subcommand)]
 pub enum Upgrade {
-    /// Build the last release from the history, and upgrade its nodes and gates in two regions under traffic
+    /// Build the last release from the history, and upgrade and close its fleets under traffic
     ///
     /// Example: cargo xtask upgrade test --json
     Test(UpgradeTest),
+}
+
+/// A part of `upgrade test`.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub enum Part {
+    /// Close an open fleet and gates with peers in two rounds, and change their secret in three
+    Closing,
+    /// Upgrade two regions with certificates, in an order in which each release leads the other
+    Regions,
 }
 
 /// The options of `upgrade test`.
@@ -28,6 +37,9 @@ pub struct UpgradeTest {
     /// Upgrade development builds, which are built sooner. On two slow CPUs, strict limits may then refuse requests
     #[arg(long)]
     pub development: bool,
+    /// Run only this part
+    #[arg(long, value_name = "PART")]
+    pub only: Option<Part>,
     /// Print one JSON object on standard output
     #[arg(long)]
     pub json: bool,

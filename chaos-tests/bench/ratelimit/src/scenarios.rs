@@ -192,6 +192,9 @@ async fn rolling_restart(programs: &Programs, name: &str, first: &Path) -> Resul
     const PAUSE: Duration = Duration::from_secs(2);
     let mut servers = Servers::weir(first, SERVERS, &LIMITS).await?;
     servers.upgrade_to(&programs.ratelimit);
+    if first != programs.ratelimit {
+        servers.accept_earlier_release();
+    }
     let envoys = [Envoy::start(&programs.envoy, &servers.grpc_ports, &LIMITS).await?];
     let restarts = async {
         for index in 0..SERVERS {

@@ -95,12 +95,20 @@ pub(crate) struct Servers {
 }
 
 impl Servers {
-    /// Starts Weir's servers with default settings, and waits until all are linked.
-    pub(crate) async fn weir(program: &Path, count: usize, limits: &[Limit]) -> Result<Self> {
-        Self::weir_with(program, count, limits, &[]).await
+    /// Lets later starts link to servers without TLS, as in the first round of an upgrade.
+    pub(crate) fn accept_earlier_release(&mut self) {
+        for command in &mut self.commands {
+            command.env("WEIR_INSECURE", "true");
+        }
     }
 
-    /// Like [`Self::weir`], with further variables.
+    /// Starts Weir's servers with a secret and default settings, and waits until all are linked.
+    pub(crate) async fn weir(program: &Path, count: usize, limits: &[Limit]) -> Result<Self> {
+        let secret = ("WEIR_PEERS_SECRET", "the secret of a benchmark on loopback");
+        Self::weir_with(program, count, limits, &[secret]).await
+    }
+
+    /// Like [`Self::weir`], with these variables in place of the secret.
     pub(crate) async fn weir_with(
         program: &Path,
         count: usize,

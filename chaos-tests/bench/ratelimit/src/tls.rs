@@ -38,10 +38,9 @@ pub(crate) async fn run(programs: &Programs) -> Result<Vec<Check>> {
     );
     let cpus = Cpus::new()?;
     cpus.pin(1)?;
-    let secret = [("WEIR_PEERS_SECRET", "the secret of a benchmark on loopback")];
     let both = [
-        Servers::weir_with(&programs.ratelimit, 3, &[WIDE], &secret).await?,
         Servers::weir(&programs.ratelimit, 3, &[WIDE]).await?,
+        Servers::weir_with(&programs.ratelimit, 3, &[WIDE], &[]).await?,
     ];
     cpus.pin(0)?;
     for servers in &both {

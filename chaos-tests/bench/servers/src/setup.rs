@@ -99,6 +99,8 @@ impl<'a> Setup<'a> {
             "XDG_STATE_HOME",
             host.with_file_name(format!("state-{admin}")),
         );
+        // Gates with peers use TLS between them, as in production.
+        gate.env("WEIR_PEERS_SECRET", "the secret of a benchmark on loopback");
         gate.arg("--config").arg(host);
         gate.arg("--requests")
             .arg(self.write("edge.toml", requests)?);

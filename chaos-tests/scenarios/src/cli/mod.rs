@@ -85,7 +85,7 @@ fn run(command: Command) -> Result<bool> {
             let daemon = test.against_node.as_deref();
             let daemon = daemon
                 .context("run `cargo xtask upgrade test`, which builds the earlier programs")?;
-            upgrade::test(daemon, test.development, findings)
+            upgrade::test(daemon, &test, findings)
         }),
         Command::Hosts(Hosts::Test(test)) => hosts::run(&test),
         Command::Documents(arguments) => documents::run(&arguments),

@@ -42,7 +42,7 @@ pub struct Setup {
     pub has_gates: bool,
     /// Rule that the daemons break.
     pub broken_rule: Option<String>,
-    /// Daemon to begin with, if it is not this build's.
+    /// Daemon to begin with, if it is not this build's. The fleet then stays open until [`Fleet::close`].
     pub former_daemon: Option<PathBuf>,
 }
 
@@ -97,7 +97,9 @@ fn build_network(setup: &Setup) -> Result<Fleet> {
         }
     }
     for daemon in &mut daemons {
-        daemon.former.clone_from(&setup.former_daemon);
+        if let Some(former) = &setup.former_daemon {
+            daemon.begin_with(former, &footprint.secret_file());
+        }
     }
     footprint.claim()?;
     let wall_clocks = if setup.wall_clocks {
@@ -119,6 +121,7 @@ fn build_network(setup: &Setup) -> Result<Fleet> {
         daemons,
         gates: Vec::new(),
     };
+    fleet.operator.create_secret(&fleet.secret_file())?;
     progress::step("network", || connect(&fleet.plan))?;
     Ok(fleet)
 }

@@ -1,12 +1,13 @@
 //! The daemon `weir-node` of a host.
 
 use std::{
+    collections::BTreeMap,
     fs::{self},
     io::{Read as _, Write as _},
     net::{Ipv4Addr, SocketAddr, TcpStream},
     os::unix::process::CommandExt as _,
     path::{Path, PathBuf},
-    process::{Child, Stdio},
+    process::{Child, Command, Stdio},
     time::Duration,
 };
 
@@ -19,7 +20,7 @@ use nix::{
 use super::{
     footprint::Footprint,
     log,
-    plan::{GRPC_PORT, INTERFACE, MANAGEMENT, Plan, Site, ZOOKEEPER_PORT},
+    plan::{GRPC_PORT, INTERFACE, MANAGEMENT, PEERS_PORT, Plan, Site, ZOOKEEPER_PORT},
     timing::Timing,
 };
 use crate::process;
@@ -32,6 +33,11 @@ const STOPPED_WITHIN: Duration = Duration::from_secs(5);
 const METRICS_PORT: u16 = 9600;
 /// Timeout for an answer of a daemon.
 pub(crate) const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+
+/// The variable with the file of the secret.
+pub(crate) const SECRET_FILE: &str = "WEIR_SECRET_FILE";
+/// The variable that lets a program work with those that have no secret.
+pub(crate) const INSECURE: &str = "WEIR_INSECURE";
 
 /// Returns the metrics of the daemon in the current network namespace.
 pub(crate) fn metrics(within: Duration) -> Result<String> {
@@ -55,7 +61,7 @@ pub(crate) struct Daemon {
     directory: PathBuf,
     /// The program of an earlier version, until the daemon is upgraded.
     pub(super) former: Option<PathBuf>,
-    environment: Vec<(String, String)>,
+    environment: BTreeMap<String, String>,
     child: Option<Child>,
 }
 
@@ -65,9 +71,17 @@ impl Daemon {
         Self {
             directory: footprint.directory().join(&site.name),
             former: None,
-            environment: Vec::new(),
+            environment: BTreeMap::new(),
             child: None,
         }
+    }
+
+    /// Runs the program of an earlier version until the upgrade. The secret and the first round's variable are in
+    /// the environment, since that program may refuse their keys in its file.
+    pub(super) fn begin_with(&mut self, former: &Path, secret_file: &Path) {
+        self.former = Some(former.to_owned());
+        self.set_environment(SECRET_FILE, secret_file.display().to_string());
+        self.set_environment(INSECURE, "true".to_owned());
     }
 
     /// Writes the configuration.
@@ -85,11 +99,15 @@ impl Daemon {
             .collect();
         let bpffs = footprint.bpffs().join(&site.name);
         fs::create_dir_all(&bpffs).with_context(|| bpffs.display().to_string())?;
+        let secret = match self.former {
+            Some(_) => String::new(),
+            None => format!("secret_file = \"{}\"\n", footprint.secret_file().display()),
+        };
         let text = format!(
-            r#"fleet = "{fleet}"
+            r#"{secret}fleet = "{fleet}"
 interfaces = ["{INTERFACE}"]
 state_dir = "{state}"
-management = [{{ ports = [22, {ZOOKEEPER_PORT}, {GRPC_PORT}], from = ["{MANAGEMENT}"] }}]
+management = [{{ ports = [22, {ZOOKEEPER_PORT}, {GRPC_PORT}, {PEERS_PORT}], from = ["{MANAGEMENT}"] }}]
 
 [node]
 id = "{id}"
@@ -136,7 +154,20 @@ listen = "127.0.0.1:{METRICS_PORT}"
 
     /// Adds an environment variable for later starts.
     pub(super) fn set_environment(&mut self, name: &str, value: String) {
-        self.environment.push((name.to_owned(), value));
+        self.environment.insert(name.to_owned(), value);
+    }
+
+    /// Removes an environment variable for later starts.
+    pub(super) fn remove_environment(&mut self, name: &str) {
+        self.environment.remove(name);
+    }
+
+    /// Returns a command in the host's namespace, with the daemon's node file and environment.
+    pub(super) fn command(&self, program: &Path, site: &Site) -> Command {
+        let mut command = site.namespace.command(program);
+        command.arg("--config").arg(self.configuration());
+        command.envs(&self.environment);
+        command
     }
 
     /// Returns the directory of its files.
@@ -148,12 +179,8 @@ listen = "127.0.0.1:{METRICS_PORT}"
     pub(crate) fn start(&mut self, program: &Path, site: &Site) -> Result<()> {
         let program = self.former.as_deref().unwrap_or(program);
         let log = log::open(&self.log())?;
-        let child = site
-            .namespace
-            .command(program)
-            .arg("--config")
-            .arg(self.configuration())
-            .envs(self.environment.iter().cloned())
+        let child = self
+            .command(program, site)
             .process_group(0)
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)

@@ -100,6 +100,11 @@ impl Footprint {
         Path::new(DIRECTORY).join(&self.name)
     }
 
+    /// Returns the file with its secret.
+    pub(crate) fn secret_file(&self) -> PathBuf {
+        self.directory().join("fleet.secret")
+    }
+
     /// Returns the mount point of its bpffs.
     pub(crate) fn bpffs(&self) -> PathBuf {
         self.directory().join("bpf")

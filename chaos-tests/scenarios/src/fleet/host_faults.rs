@@ -5,7 +5,7 @@ use std::{fs, path::PathBuf, process::Command, time::Duration};
 use anyhow::{Context as _, Result};
 use nix::sys::signal::Signal;
 
-use super::{plan::ZOOKEEPER_PORT, running::Fleet};
+use super::{daemon::INSECURE, plan::ZOOKEEPER_PORT, running::Fleet};
 use crate::{clock, command, process};
 
 /// Default limit of a daemon's open descriptors.
@@ -52,14 +52,14 @@ impl Fleet {
     }
 
     fn preload_and_restart(&mut self, host: usize) -> Result<()> {
-        let mut preload = self.plan.hosts[host].namespace.command(&self.program);
-        command::run(
-            preload
-                .arg("--config")
-                .arg(self.daemons[host].configuration())
-                .arg("--preload"),
-        )?;
+        self.run_daemon(host, "--preload")?;
         self.restart(host)
+    }
+
+    /// Runs this build's `weir-node` with a flag that makes it exit, and returns its output.
+    pub(super) fn run_daemon(&self, host: usize, flag: &str) -> Result<String> {
+        let mut daemon = self.daemons[host].command(&self.program, &self.plan.hosts[host]);
+        command::run(daemon.arg(flag))
     }
 
     /// Kills a host's daemon and gate, and starts them again.
@@ -102,6 +102,12 @@ impl Fleet {
         self.gates[host].reload(&program)
     }
 
+    /// Restarts an upgraded host's daemon without `WEIR_INSECURE`, which is the second round of an upgrade.
+    pub(crate) fn close(&mut self, host: usize) -> Result<()> {
+        self.daemons[host].remove_environment(INSECURE);
+        self.restart(host)
+    }
+
     /// Resets the connections of a host to ZooKeeper.
     pub(crate) fn reset_zookeeper_connections(&self, host: usize) -> Result<()> {
         let mut ss = self.plan.hosts[host].namespace.command("ss");
@@ -135,12 +141,7 @@ impl Fleet {
     }
 
     fn detach(&self, host: usize) -> Result<()> {
-        let mut detach = self.plan.hosts[host].namespace.command(&self.program);
-        detach
-            .arg("--config")
-            .arg(self.daemons[host].configuration())
-            .arg("--detach");
-        command::run(&mut detach).map(drop)
+        self.run_daemon(host, "--detach").map(drop)
     }
 
     /// Starts the daemon of a powered-off host. The link comes up after the daemon has reported that it

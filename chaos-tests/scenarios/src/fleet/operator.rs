@@ -109,6 +109,11 @@ impl Operator {
         bail!("{}", String::from_utf8_lossy(&printed).trim_end())
     }
 
+    /// Creates a file with a new secret.
+    pub(crate) fn create_secret(&self, file: &Path) -> Result<()> {
+        command::run(Command::new(&self.weir).args(["secret", "new"]).arg(file)).map(drop)
+    }
+
     /// Lets a command call `weir` without a path or an address, and reach a host's daemon.
     pub(crate) fn equip(&self, command: &mut Command, host: usize) -> Result<()> {
         let programs = self.weir.parent().context("`weir` is not in a directory")?;

@@ -1,6 +1,6 @@
-//! Hosts that form several fleets, with one ZooKeeper and the certificates of one authority.
+//! Hosts that form several fleets, with one ZooKeeper and one secret.
 
-use std::{fs, process::Command};
+use std::{fs, path::Path};
 
 use anyhow::Result;
 
@@ -20,11 +20,26 @@ pub(crate) struct RegionalHost {
 
 impl Fleet {
     /// Starts ZooKeeper, daemons and gates on a bare network, without waiting for the daemons and gates.
-    pub(crate) fn start_regions(&mut self, hosts: &[RegionalHost]) -> Result<()> {
+    pub(crate) fn start_regions(
+        &mut self,
+        hosts: &[RegionalHost],
+        has_certificates: bool,
+    ) -> Result<()> {
         build::start_zookeeper(self)?;
-        self.run_cert(&["ca"])?;
+        if has_certificates {
+            self.run_cert(&["ca"])?;
+        }
         for (host, settings) in hosts.iter().enumerate() {
             let gate = self.configure_regional(host, settings)?;
+            if has_certificates {
+                self.certify(
+                    host,
+                    "node",
+                    &self.daemons[host].configuration(),
+                    "grpc.tls",
+                )?;
+                self.certify(host, "gate", &gate.configuration(), "peers.tls")?;
+            }
             self.gates.push(gate);
             self.start_with_gate(host)?;
         }
@@ -35,38 +50,29 @@ impl Fleet {
         let site = &self.plan.hosts[host];
         let daemon = &self.daemons[host];
         daemon.configure(&self.plan, &self.footprint, site, &self.timing)?;
-        let mut node = Command::new(&self.program);
-        let id = command::run(
-            node.args(["--identity", "--config"])
-                .arg(daemon.configuration()),
-        )?;
-
         let fleet_line = |name: &str| format!("fleet = \"{name}\"");
         let text = fs::read_to_string(daemon.configuration())?
             .replace(&fleet_line(&self.plan.name), &fleet_line(settings.region))
             .replace(MANAGEMENT, &settings.management.join("\", \""));
-        let tls = self.certify("node", &site.name, id.trim())?;
-        fs::write(daemon.configuration(), format!("{text}[grpc.tls]\n{tls}"))?;
+        fs::write(daemon.configuration(), text)?;
 
         let gate = Gate::configure(daemon.directory(), site, &self.plan.clients[0])?;
         let text = fs::read_to_string(gate.configuration())?;
-        let tls = self.certify("gate", &site.name, id.trim())?;
         let api = format!("[api]\nredis = \"127.0.0.1:{CALLS_PORT}\"\n");
-        fs::write(
-            gate.configuration(),
-            format!("{text}{api}[peers.tls]\n{tls}"),
-        )?;
+        fs::write(gate.configuration(), text + &api)?;
         Ok(gate)
     }
 
-    /// Creates the certificate of a node or a gate, and returns the keys of its `tls` table.
-    fn certify(&self, kind: &str, host: &str, id: &str) -> Result<String> {
-        let name = format!("{host}-{kind}");
-        self.run_cert(&[kind, &name, "--id", id])?;
-        Ok(format!(
-            "ca_file = \"{0}/ca.pem\"\ncertificate_file = \"{0}/{name}.pem\"\nkey_file = \"{0}/{name}.key\"\n",
+    /// Creates the certificate of a node or a gate, and adds its table to a file.
+    fn certify(&self, host: usize, kind: &str, file: &Path, table: &str) -> Result<()> {
+        let id = self.run_daemon(host, "--identity")?;
+        let name = format!("{}-{kind}", self.plan.hosts[host].name);
+        self.run_cert(&[kind, &name, "--id", id.trim()])?;
+        let tls = format!(
+            "[{table}]\nca_file = \"{0}/ca.pem\"\ncertificate_file = \"{0}/{name}.pem\"\nkey_file = \"{0}/{name}.key\"\n",
             self.directory().display()
-        ))
+        );
+        Ok(fs::write(file, fs::read_to_string(file)? + &tls)?)
     }
 
     fn run_cert(&self, arguments: &[&str]) -> Result<()> {

@@ -71,6 +71,11 @@ impl Fleet {
         self.footprint.directory()
     }
 
+    /// Returns the file with the secret that every daemon reads at its start.
+    pub(crate) fn secret_file(&self) -> PathBuf {
+        self.footprint.secret_file()
+    }
+
     /// Writes a copy of the limits file with another rate for its first limit, and returns its path.
     pub(crate) fn limits_with_rate(&self, rate: u64) -> Result<String> {
         let text = fs::read_to_string(self.limits_file())?;

@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 
-use super::{BANNED, REGIONS, none};
+use super::{BANNED, none};
 use crate::{
     finding::{Finding, MORE},
     fleet::plan::{GATE_PORT, Site},
@@ -82,6 +82,8 @@ arm = [{ name = "now" }, { name = "open", limit.beta = { rate = "1000 requests/s
 "#;
 /// The customers of the strict quota, with their overrides of it. One runs out during the upgrade, and one after it.
 const QUOTAS: [(&str, usize); 2] = [("small", 60), ("large", 500)];
+/// The region whose commands store the first data.
+const SOURCE: Region = Region::Us;
 /// Pause between two requests to one gate. Six unoptimised hosts leave little time on two CPUs.
 const PAUSE: Duration = Duration::from_millis(200);
 /// Number of users among whom each arm has one, unless the assignment is broken.
@@ -120,7 +122,7 @@ impl Case {
     /// Returns the requests of a user in an arm of the experiment.
     fn in_arm(world: &World, arm: &str, status: u16) -> Result<Self> {
         for user in 0..MAX_USERS {
-            if world.report(REGIONS[0], &format!("experiment arm beta u{user}"))?["arm"] == arm {
+            if world.report(SOURCE, &format!("experiment arm beta u{user}"))?["arm"] == arm {
                 return Ok(Self {
                     name: format!("a user of the arm {arm}"),
                     path: "/beta",
@@ -192,23 +194,25 @@ impl Tally {
 
 /// Steady requests of all customers to every gate.
 pub(super) struct Customers {
+    regions: &'static [Region],
     senders: Vec<Worker>,
     tally: Shared<Tally>,
 }
 
 impl Customers {
     /// Stores keys, overrides and the experiment, waits until all gates have them, and starts the requests.
-    pub(super) fn start(world: &World) -> Result<Self> {
+    pub(super) fn start(world: &World, regions: &'static [Region]) -> Result<Self> {
         let mut customers = Self {
+            regions,
             senders: Vec::new(),
             tally: Shared::default(),
         };
         customers.store_quotas(world)?;
         // Gates receive changes in order, so they have the quotas once they have these.
-        customers.add(world, REGIONS[0], "early")?;
+        customers.add(world, SOURCE, "early")?;
         customers.store_refusals(world)?;
         customers.start_experiment(world)?;
-        for region in REGIONS {
+        for &region in regions {
             for host in world.hosts(region) {
                 let sender = customers.sender(world, region, host);
                 customers.senders.push(sender);
@@ -219,10 +223,10 @@ impl Customers {
 
     fn store_quotas(&self, world: &World) -> Result<()> {
         for (name, quota) in QUOTAS {
-            let case = Case::with_key(world, REGIONS[0], name, 200)?;
+            let case = Case::with_key(world, SOURCE, name, 200)?;
             let limit = format!("exports={quota}requests/month");
             world.run(
-                REGIONS[0],
+                SOURCE,
                 &format!("customer set partners/{name} --limit {limit}"),
             )?;
             self.tally.lock().cases.push(Case {
@@ -235,16 +239,15 @@ impl Customers {
     }
 
     fn store_refusals(&self, world: &World) -> Result<()> {
-        let source = REGIONS[0];
-        let mut banned = Case::with_key(world, source, "banned", 403)?;
+        let mut banned = Case::with_key(world, SOURCE, "banned", 403)?;
         banned.header += &format!("x-forwarded-for: {BANNED}\r\n");
-        let revoked = Case::with_key(world, source, "revoked", 401)?;
+        let revoked = Case::with_key(world, SOURCE, "revoked", 401)?;
         revoked.wait_for(world, 200)?;
-        let keys = world.report(source, "key list")?;
+        let keys = world.report(SOURCE, "key list")?;
         let mut keys = keys["keys"].as_array().into_iter().flatten();
         let id = keys.find_map(|key| key["id"].as_str().filter(|_| key["customer"] == "revoked"));
         world.run(
-            source,
+            SOURCE,
             &format!("key revoke {}", id.context("no key is listed")?),
         )?;
         // The bucket refills long before the end, so only the block refuses these requests.
@@ -261,7 +264,7 @@ impl Customers {
 
     fn start_experiment(&self, world: &World) -> Result<()> {
         world.write("beta.toml", EXPERIMENT)?;
-        for region in REGIONS {
+        for &region in self.regions {
             world.run(region, "experiment start beta.toml")?;
         }
         self.expect(world, Case::in_arm(world, "open", 200)?)?;
@@ -312,7 +315,7 @@ impl Customers {
         self.senders.clear();
         let mut tally = self.tally.lock();
         let (mut above, mut lost) = (0, 0);
-        for region in REGIONS {
+        for &region in self.regions {
             for case in tally.cases.clone() {
                 let Expected::Quota(quota) = case.expected else {
                     continue;

@@ -122,7 +122,11 @@ impl World {
                 .iter()
                 .map(|region| world.settings(*region, layout)),
         );
-        world.fleet.start_regions(&hosts)?;
+        // Release 0.8.0 has no secret, so the links between its regions need certificates.
+        let has_links = world.regions.first() != world.regions.last();
+        world
+            .fleet
+            .start_regions(&hosts, former_daemon.is_some() && has_links)?;
         progress::step("daemons", || {
             Region::ALL
                 .into_iter()
