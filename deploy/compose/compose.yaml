@@ -30,6 +30,9 @@ x-service: &service
   security_opt: [no-new-privileges]
   logging: *logging
 
+x-after-prepare: &after-prepare
+  prepare: { condition: service_completed_successfully }
+
 x-weir: &weir
   <<: *service
   image: weir:0.8.0
@@ -44,7 +47,9 @@ x-zookeeper: &zookeeper
   user: "0:0"
   depends_on: [zookeeper1]
   environment:
-    JAVA_TOOL_OPTIONS: "-Xms32m -Xmx512m -XX:TieredStopAtLevel=1 -Dorg.slf4j.simpleLogger.defaultLogLevel=${WEIR_ZOOKEEPER_LOG:-warn}"
+    JAVA_TOOL_OPTIONS: >-
+      -Xms32m -Xmx512m -XX:TieredStopAtLevel=1 -Dorg.slf4j.simpleLogger.defaultLogLevel=${WEIR_ZOOKEEPER_LOG:-warn}
+      -Djava.security.auth.login.config=/secrets/zookeeper/jaas.conf
 
 x-script: &script
   <<: *weir
@@ -58,6 +63,7 @@ x-host: &host
 
 x-node: &node
   <<: *weir
+  depends_on: *after-prepare
   cpu_shares: *fleet-weight
   # NET_ADMIN attaches Weir to eth0. SYS_ADMIN stands for BPF and PERFMON, which Docker 20.10 does
   # not know; its seccomp filter allows bpf(2) to whoever has it. The others give the sockets their
@@ -87,7 +93,8 @@ x-ratelimit: &ratelimit
     USE_STATSD: "false"
     USE_PROMETHEUS: "true"
     WEIR_PEERS: 198.19.53.51:7947,198.19.53.52:7947
-  volumes: ["./config/ratelimit:/data/ratelimit/config:ro"]
+    WEIR_SECRET_FILE: /secrets/ratelimit/secret
+  volumes: ["./config/ratelimit:/data/ratelimit/config:ro", "ratelimit-secret:/secrets/ratelimit:ro"]
 
 x-sockets: &sockets
   driver_opts: { type: tmpfs, device: tmpfs, o: "mode=0755,size=1m" }
@@ -97,13 +104,38 @@ x-bpffs: &bpffs
   driver_opts: { type: bpf, device: bpf, o: "mode=0700" }
 
 services:
+  # Makes the secrets at the first start, and then exits.
+  prepare:
+    <<: *script
+    entrypoint: ["bash", "/prepare.sh"]
+    user: "0:0"
+    cap_add: [CHOWN, DAC_OVERRIDE]
+    restart: "no"
+    network_mode: none
+    volumes:
+      - ./prepare.sh:/prepare.sh:ro
+      - fleet-secret:/secrets/fleet
+      - console-secret:/secrets/console
+      - ratelimit-secret:/secrets/ratelimit
+      - zookeeper-secret:/secrets/zookeeper
+      - state1:/volumes/state1
+      - counters1:/volumes/counters1
+      - sockets1:/volumes/sockets1
+      - state2:/volumes/state2
+      - counters2:/volumes/counters2
+      - sockets2:/volumes/sockets2
+      - state3:/volumes/state3
+      - counters3:/volumes/counters3
+      - sockets3:/volumes/sockets3
+
   zookeeper1:
     <<: *zookeeper
     build: { <<: *build, target: zookeeper }
-    depends_on: []
+    depends_on: *after-prepare
     volumes:
       - ./config/zoo.cfg:/etc/zookeeper/zoo.cfg:ro
       - ./config/myid/1:/var/lib/zookeeper/myid:ro
+      - zookeeper-secret:/secrets/zookeeper:ro
       - zookeeper1:/var/lib/zookeeper
     networks:
       fleet: { ipv4_address: 198.19.53.11 }
@@ -113,6 +145,7 @@ services:
     volumes:
       - ./config/zoo.cfg:/etc/zookeeper/zoo.cfg:ro
       - ./config/myid/2:/var/lib/zookeeper/myid:ro
+      - zookeeper-secret:/secrets/zookeeper:ro
       - zookeeper2:/var/lib/zookeeper
     networks:
       fleet: { ipv4_address: 198.19.53.12 }
@@ -122,6 +155,7 @@ services:
     volumes:
       - ./config/zoo.cfg:/etc/zookeeper/zoo.cfg:ro
       - ./config/myid/3:/var/lib/zookeeper/myid:ro
+      - zookeeper-secret:/secrets/zookeeper:ro
       - zookeeper3:/var/lib/zookeeper
     networks:
       fleet: { ipv4_address: 198.19.53.13 }
@@ -143,6 +177,8 @@ services:
     volumes:
       - ./config:/etc/weir:ro
       - ./config/machine-id/node1:/etc/machine-id:ro
+      - fleet-secret:/secrets/fleet:ro
+      - console-secret:/secrets/console:ro
       - bpf1:/sys/fs/bpf
       - state1:/var/lib/weir
       - sockets1:/run/weir
@@ -170,6 +206,8 @@ services:
     volumes:
       - ./config:/etc/weir:ro
       - ./config/machine-id/node2:/etc/machine-id:ro
+      - fleet-secret:/secrets/fleet:ro
+      - console-secret:/secrets/console:ro
       - bpf2:/sys/fs/bpf
       - state2:/var/lib/weir
       - sockets2:/run/weir
@@ -197,6 +235,8 @@ services:
     volumes:
       - ./config:/etc/weir:ro
       - ./config/machine-id/node3:/etc/machine-id:ro
+      - fleet-secret:/secrets/fleet:ro
+      - console-secret:/secrets/console:ro
       - bpf3:/sys/fs/bpf
       - state3:/var/lib/weir
       - sockets3:/run/weir
@@ -219,13 +259,15 @@ services:
       fleet: { ipv4_address: 198.19.53.40 }
 
   # Every node serves the console. This gate forwards to those that run, so the page outlives any of them.
+  # It adds their access token, and serves only this machine.
   console:
     <<: *gate
-    command: ["--requests", "/etc/weir/console.toml", "--listen", "0.0.0.0:9600"]
+    depends_on: *after-prepare
+    command: ["--config", "/etc/weir/console-gate.toml"]
     stop_grace_period: 1s
     environment: { XDG_RUNTIME_DIR: /tmp, XDG_STATE_HOME: /tmp }
     tmpfs: [/tmp]
-    volumes: ["./config:/etc/weir:ro"]
+    volumes: ["./config:/etc/weir:ro", "console-secret:/secrets/console:ro"]
     ports: ["127.0.0.1:${WEIR_CONSOLE_PORT:-9600}:9600"]
     networks:
       fleet: { ipv4_address: 198.19.53.41 }
@@ -234,6 +276,7 @@ services:
   ratelimit1:
     <<: *ratelimit
     build: { <<: *build, target: ratelimit }
+    depends_on: *after-prepare
     networks:
       fleet: { ipv4_address: 198.19.53.51 }
 
@@ -257,14 +300,17 @@ services:
   # Waits for ZooKeeper and the fleet, applies the limits, sends traffic, and prints what happens to it.
   demo:
     <<: *script
+    depends_on: *after-prepare
     entrypoint: ["bash", "/compose/demo.sh"]
+    user: weir
     cpu_shares: *sender-weight
     restart: "no"
     environment:
       USER: demo
+      WEIR_SECRET_FILE: /secrets/fleet/secret
       CONSOLE: http://127.0.0.1:${WEIR_CONSOLE_PORT:-9600}
       GATEWAY: http://127.0.0.1:${WEIR_GATEWAY_PORT:-8080}
-    volumes: [".:/compose:ro"]
+    volumes: [".:/compose:ro", "fleet-secret:/secrets/fleet:ro"]
     networks:
       fleet: { ipv4_address: 198.19.53.102 }
 
@@ -316,6 +362,10 @@ networks:
         - subnet: 198.19.53.0/24
 
 volumes:
+  fleet-secret:
+  console-secret:
+  ratelimit-secret:
+  zookeeper-secret:
   zookeeper1:
   zookeeper2:
   zookeeper3:

@@ -35,7 +35,7 @@ has_zookeeper() {
 }
 
 apply() {
-    weir --address "http://${HOSTS[RANDOM % 3]}:7946" apply "config/$1"
+    weir --address "https://${HOSTS[RANDOM % 3]}:7946" apply "config/$1"
 }
 
 send_packets() {

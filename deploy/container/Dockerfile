@@ -17,11 +17,11 @@ RUN apt-get update \
  && apt-get install -y --no-install-recommends $PACKAGES \
  && { [ -e /usr/share/java/zookeeper.jar ] || bash /usr/local/lib/zookeeper-jars.sh /usr/share/java; } \
  && rm -rf /var/lib/apt/lists/* \
- && install -d -m 0770 -o 997 -g 0 /var/lib/zookeeper
+ && install -d -m 0770 -o 65529 -g 0 /var/lib/zookeeper
 LABEL org.opencontainers.image.title="ZooKeeper for Weir" \
       org.opencontainers.image.source="https://example.org/weir" \
       org.opencontainers.image.licenses="Apache-2.0"
-USER 997:997
+USER 65529:65529
 EXPOSE 2181 2888 3888
 HEALTHCHECK --interval=3s --timeout=5s --start-period=3m \
   CMD ["bash", "-ec", "exec 3<>/dev/tcp/127.0.0.1/2181; printf srvr >&3; grep -q ^Mode: <&3"]
@@ -93,14 +93,14 @@ COPY --from=builder /programs/ratelimit /usr/bin/
 
 FROM ${DEBIAN} AS node
 ARG PACKAGES="ca-certificates curl iproute2"
-# Volumes and manifests depend on the numbers of these accounts.
+# Volumes and manifests depend on the numbers of these accounts. Hosts give them neither to system accounts nor to people.
 RUN apt-get update \
  && apt-get install -y --no-install-recommends $PACKAGES \
  && rm -rf /var/lib/apt/lists/* \
- && groupadd --system --gid 999 weir \
- && useradd --system --uid 999 --gid 999 --home-dir /nonexistent --shell /usr/sbin/nologin weir \
- && groupadd --system --gid 998 weir-gate \
- && useradd --system --uid 998 --gid 998 --home-dir /nonexistent --shell /usr/sbin/nologin weir-gate \
+ && groupadd --gid 65530 weir \
+ && useradd --no-log-init --key UID_MAX=65531 --uid 65530 --gid 65530 --home-dir /nonexistent --shell /usr/sbin/nologin weir \
+ && groupadd --gid 65531 weir-gate \
+ && useradd --no-log-init --key UID_MAX=65531 --uid 65531 --gid 65531 --home-dir /nonexistent --shell /usr/sbin/nologin weir-gate \
  && install -d -m 0700 -o weir-gate -g weir-gate /var/lib/weir-gate
 COPY deploy/container/weir-health /usr/bin/
 LABEL org.opencontainers.image.title="Weir" \
@@ -108,7 +108,7 @@ LABEL org.opencontainers.image.title="Weir" \
       org.opencontainers.image.source="https://example.org/weir" \
       org.opencontainers.image.licenses="MIT OR Apache-2.0"
 # The daemon starts as root, and becomes the user `weir`. The group lets `weir` in the container use its socket.
-USER 0:999
+USER 0:65530
 EXPOSE 7946 7947 9600 9601
 HEALTHCHECK --interval=10s --timeout=10s --start-period=1m CMD ["weir-health"]
 ENTRYPOINT ["/usr/bin/weir-node"]

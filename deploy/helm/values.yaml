@@ -19,7 +19,12 @@ forgetAfter: 1h
 # The fleet's name in ZooKeeper.
 fleet: edge
 
-# With a regions file, the fleet is the region of that name in a world. That needs [grpc.tls] in `node.extraConfig`.
+# The name of a Secret whose key `fleet.secret` has the fleet's secret. With "" the chart makes the Secret `weir-fleet`.
+existingSecret: ""
+# The first round of an upgrade from 0.8.0: nodes, gates and the rate limit service also accept callers without a secret.
+insecure: false
+
+# With a regions file, the fleet is the region of that name in a world. All regions need the same `existingSecret`.
 regions:
   # `--set-file regions.file=regions.toml`. Only the source's release applies its later versions, `limits` and `requests`.
   file: ""
@@ -46,8 +51,12 @@ podAnnotations: {}
 priorityClassName: system-node-critical
 extraVolumes: []
 
-# With true, ports 9600 and 9601 serve health checks, metrics and the console on all addresses of a host, to everyone.
+# With true, ports 9600 and 9601 serve health checks and metrics on all addresses of a host, to everyone.
 exposeMonitoring: false
+
+console:
+  # The name of a Secret whose key `token` opens the console, with at least 16 bytes. With "" the chart makes the Secret `weir-console`.
+  existingSecret: ""
 
 node:
   # A list of names, or `default-route` for the interfaces of each host's default routes, whatever their names are.
@@ -124,8 +133,15 @@ ratelimit:
   files: {}
   # Further variables, such as SHADOW_MODE: "true".
   env: {}
-  # The name of a Secret whose key `secret` seeds the hash of keys. With "" the chart makes one.
+  # The name of a Secret whose key `secret` seeds the hash of keys, and protects the links between the servers.
+  # With "" the chart makes one.
   existingSecret: ""
+  # The pods that may call the service, as the `from` of a NetworkPolicy. With [] none may. For example:
+  #   - namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: istio-system } }
+  #     podSelector: { matchLabels: { istio: ingressgateway } }
+  clients: []
+  # The pods that may read its metrics, in the same form.
+  monitoring: []
   # With volumes, counters survive a stop of all servers, which are then a StatefulSet instead of a Deployment.
   # The README says how to add them to a running installation. Size and class cannot be changed later.
   persistence:

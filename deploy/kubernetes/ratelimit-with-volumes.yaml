@@ -8,7 +8,7 @@
 #
 # `cargo xtask manifests` generates the rest of this file from the chart.
 ---
-# Every client of port 7947 can change counters.
+# Every caller can spend the quotas of others, and metrics can have the values of descriptors.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -21,7 +21,22 @@ spec:
     matchLabels: { app.kubernetes.io/name: weir-ratelimit }
   policyTypes: [Ingress]
   ingress:
-    - ports: [{ port: http }, { port: grpc }, { port: metrics }]
+    - ports: [{ port: http }, { port: grpc }]
+      from:
+        - podSelector:
+            matchLabels:
+              weir.io/ratelimit-client: "true"
+        - namespaceSelector:
+            matchLabels:
+              weir.io/ratelimit-client: "true"
+    - ports: [{ port: metrics }]
+      from:
+        - podSelector:
+            matchLabels:
+              weir.io/monitoring: "true"
+        - namespaceSelector:
+            matchLabels:
+              weir.io/monitoring: "true"
     - ports: [{ port: peers }]
       from:
         - podSelector:
@@ -102,7 +117,7 @@ spec:
   template:
     metadata:
       labels: { app.kubernetes.io/name: weir-ratelimit }
-      annotations: { prometheus.io/scrape: "true", prometheus.io/port: "9090" }
+      annotations: { prometheus.io/scrape: "true", prometheus.io/port: "9090", weir.io/tls: "true" }
     spec:
       enableServiceLinks: false
       automountServiceAccountToken: false
@@ -124,6 +139,7 @@ spec:
             - { name: RUNTIME_WATCH_ROOT, value: "false" }
             - { name: USE_PROMETHEUS, value: "true" }
             - { name: USE_STATSD, value: "false" }
+            - { name: WEIR_INSECURE, value: "false" }
             - { name: WEIR_PEERS, value: "weir-peers:7947" }
             - { name: WEIR_STATE_DIR, value: "/var/lib/ratelimit" }
             - { name: WEIR_STOP_DELAY, value: "10s" }

@@ -4,13 +4,14 @@
 #   kubectl apply -f ratelimit.yaml
 #
 # Give Envoy a STRICT_DNS cluster for `ratelimit:8081`, with HTTP/2 and a gRPC health check of the service
-# `ratelimit` every second, as in ../examples/envoy.yaml.
+# `ratelimit` every second, as in ../examples/envoy.yaml. The NetworkPolicy admits Envoy only if its
+# pods in this namespace, or its own namespace, have the label weir.io/ratelimit-client=true.
 #
 # Counters are lost if all servers stop at once. ratelimit-with-volumes.yaml keeps them in WEIR_STATE_DIR.
 #
 # `cargo xtask manifests` generates the rest of this file from the chart.
 ---
-# Every client of port 7947 can change counters.
+# Every caller can spend the quotas of others, and metrics can have the values of descriptors.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -23,7 +24,22 @@ spec:
     matchLabels: { app.kubernetes.io/name: weir-ratelimit }
   policyTypes: [Ingress]
   ingress:
-    - ports: [{ port: http }, { port: grpc }, { port: metrics }]
+    - ports: [{ port: http }, { port: grpc }]
+      from:
+        - podSelector:
+            matchLabels:
+              weir.io/ratelimit-client: "true"
+        - namespaceSelector:
+            matchLabels:
+              weir.io/ratelimit-client: "true"
+    - ports: [{ port: metrics }]
+      from:
+        - podSelector:
+            matchLabels:
+              weir.io/monitoring: "true"
+        - namespaceSelector:
+            matchLabels:
+              weir.io/monitoring: "true"
     - ports: [{ port: peers }]
       from:
         - podSelector:
@@ -103,7 +119,7 @@ spec:
   template:
     metadata:
       labels: { app.kubernetes.io/name: weir-ratelimit }
-      annotations: { prometheus.io/scrape: "true", prometheus.io/port: "9090" }
+      annotations: { prometheus.io/scrape: "true", prometheus.io/port: "9090", weir.io/tls: "true" }
     spec:
       enableServiceLinks: false
       automountServiceAccountToken: false
@@ -124,6 +140,7 @@ spec:
             - { name: RUNTIME_WATCH_ROOT, value: "false" }
             - { name: USE_PROMETHEUS, value: "true" }
             - { name: USE_STATSD, value: "false" }
+            - { name: WEIR_INSECURE, value: "false" }
             - { name: WEIR_PEERS, value: "weir-peers:7947" }
             - { name: WEIR_STOP_DELAY, value: "10s" }
             - name: WEIR_PEERS_SECRET

@@ -75,11 +75,13 @@ data:
     [zookeeper]
     servers = "zookeeper-0.zookeeper.weir:2181,zookeeper-1.zookeeper.weir:2181,zookeeper-2.zookeeper.weir:2181"
     auth    = { user = "weir", password_file = "/etc/weir/secret/password" }
-    # `advertise` and `[node] name` come from the pod's environment.
+    # `advertise`, `[node] name` and `secret_file` come from the pod's environment.
     [grpc]
     listen = "[::]:7946"        # IPv4 too
     [http]
-    listen = "127.0.0.1:9600"
+    listen         = "127.0.0.1:9600"
+    token_file     = "/etc/weir/console/token"
+    public_metrics = true
 ---
 apiVersion: v1
 kind: Service
@@ -116,7 +118,8 @@ spec:
       labels: { app.kubernetes.io/name: weir-node }
       annotations:
         kubectl.kubernetes.io/default-container: weir-node
-        weir.io/files: "d74300b04aa5e4fb"
+        weir.io/files: "ec8d2b889db822e3"
+        weir.io/tls: "true"
     spec:
       enableServiceLinks: false
       automountServiceAccountToken: false
@@ -141,10 +144,18 @@ spec:
         - name: own-state
           image: weir:0.8.0
           imagePullPolicy: IfNotPresent
-          command: [sh, -ec, "chown 998:998 /var/lib/weir-gate; chmod 0700 /var/lib/weir-gate"]
+          command:
+            - sh
+            - -ec
+            - |
+              # The files of 0.8.0 belong to the users 999 and 998.
+              chown -R --from=999 65530:65530 /var/lib/weir /run/weir
+              chown -R --from=998 65531:65531 /var/lib/weir-gate
+              chown 65531:65531 /var/lib/weir-gate
+              chmod 0700 /var/lib/weir-gate
           securityContext:
             runAsUser: 0
-            runAsGroup: 999
+            runAsGroup: 65530
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             # The runtime's own profiles of AppArmor and SELinux forbid pins below /sys/fs/bpf, and the host's directories.
@@ -152,8 +163,10 @@ spec:
             seLinuxOptions: { type: spc_t }
             capabilities:
               drop: [ALL]
-              add: [CHOWN, FOWNER]
+              add: [CHOWN, DAC_OVERRIDE, FOWNER]
           volumeMounts:
+            - { name: state, mountPath: /var/lib/weir }
+            - { name: sockets, mountPath: /run/weir }
             - { name: counters, mountPath: /var/lib/weir-gate }
         - name: weir-node
           image: weir:0.8.0
@@ -169,10 +182,12 @@ spec:
             # The port is that of `listen`.
             - name: WEIR_GRPC_ADVERTISE
               value: "$(HOST_ADDRESS)"
+            - { name: WEIR_SECRET_FILE, value: /etc/weir/fleet/fleet.secret }
+            - { name: WEIR_INSECURE, value: "false" }
           # It gives all privileges up before its first tick.
           securityContext:
             runAsUser: 0
-            runAsGroup: 999
+            runAsGroup: 65530
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             # The runtime's own profiles of AppArmor and SELinux forbid pins below /sys/fs/bpf, and the host's directories.
@@ -195,6 +210,8 @@ spec:
           volumeMounts:
             - { name: config, mountPath: /etc/weir, readOnly: true }
             - { name: secret, mountPath: /etc/weir/secret, readOnly: true }
+            - { name: fleet-secret, mountPath: /etc/weir/fleet, readOnly: true }
+            - { name: console-token, mountPath: /etc/weir/console, readOnly: true }
             - { name: machine-id, mountPath: /etc/machine-id, readOnly: true }
             - { name: state, mountPath: /var/lib/weir }
             - { name: sockets, mountPath: /run/weir }
@@ -210,8 +227,8 @@ spec:
             - { name: http, containerPort: 8080 }
           securityContext:
             runAsNonRoot: true
-            runAsUser: 998
-            runAsGroup: 998
+            runAsUser: 65531
+            runAsGroup: 65531
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             seccompProfile: { type: RuntimeDefault }
@@ -236,7 +253,11 @@ spec:
       volumes:
         - name: config
           configMap: { name: weir-node }
-        # It is optional so that the daemon starts, and names the missing file in its log.
+        # These three are optional so that the daemon starts, and names the missing file in its log.
+        - name: fleet-secret
+          secret: { secretName: "weir-fleet", optional: true, defaultMode: 256 }    # 0400
+        - name: console-token
+          secret: { secretName: "weir-console", optional: true }
         - name: secret
           secret: { secretName: zookeeper, optional: true }
         # With the saved policy, a host that boots enforces limits before it reaches the fleet.
@@ -283,7 +304,7 @@ spec:
           command: [sh, -c, "until weir-node --detach-all; do sleep 2; done"]
           securityContext:
             runAsUser: 0
-            runAsGroup: 999
+            runAsGroup: 65530
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             # The runtime's own profiles of AppArmor and SELinux forbid pins below /sys/fs/bpf, and the host's directories.
@@ -301,8 +322,8 @@ spec:
           command: [sleep, infinity]
           securityContext:
             runAsNonRoot: true
-            runAsUser: 65534
-            runAsGroup: 65534
+            runAsUser: 65528
+            runAsGroup: 65528
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             seccompProfile: { type: RuntimeDefault }

@@ -2,6 +2,8 @@
 #
 #   kubectl apply -f weir.yaml
 #   kubectl -n weir create secret generic zookeeper --from-literal=password="$(openssl rand -hex 32)"
+#   kubectl -n weir create secret generic weir-fleet --from-literal=fleet.secret="$(openssl rand -hex 32)"
+#   kubectl -n weir create secret generic weir-console --from-literal=token="$(openssl rand -hex 32)"
 #   kubectl label node edge-1 weir.io/edge=true
 #
 # The pods are not ready until a limits file is applied. README.md beside this file has all steps.
@@ -74,11 +76,13 @@ data:
     [zookeeper]
     servers = "zookeeper-0.zookeeper.weir:2181,zookeeper-1.zookeeper.weir:2181,zookeeper-2.zookeeper.weir:2181"
     auth    = { user = "weir", password_file = "/etc/weir/secret/password" }
-    # `advertise` and `[node] name` come from the pod's environment.
+    # `advertise`, `[node] name` and `secret_file` come from the pod's environment.
     [grpc]
     listen = "[::]:7946"        # IPv4 too
     [http]
-    listen = "127.0.0.1:9600"
+    listen         = "127.0.0.1:9600"
+    token_file     = "/etc/weir/console/token"
+    public_metrics = true
 ---
 apiVersion: apps/v1
 kind: DaemonSet
@@ -101,7 +105,8 @@ spec:
       labels: { app.kubernetes.io/name: weir-node }
       annotations:
         kubectl.kubernetes.io/default-container: weir-node
-        weir.io/files: "2d488fc9619f8fb9"
+        weir.io/files: "5f148ddf5d176f45"
+        weir.io/tls: "true"
     spec:
       enableServiceLinks: false
       automountServiceAccountToken: false
@@ -121,6 +126,30 @@ spec:
       dnsPolicy: ClusterFirstWithHostNet
       priorityClassName: system-node-critical
       terminationGracePeriodSeconds: 10
+      initContainers:
+        - name: own-state
+          image: weir:0.8.0
+          imagePullPolicy: IfNotPresent
+          command:
+            - sh
+            - -ec
+            - |
+              # The files of 0.8.0 belong to the users 999 and 998.
+              chown -R --from=999 65530:65530 /var/lib/weir /run/weir
+          securityContext:
+            runAsUser: 0
+            runAsGroup: 65530
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            # The runtime's own profiles of AppArmor and SELinux forbid pins below /sys/fs/bpf, and the host's directories.
+            appArmorProfile: { type: Unconfined }
+            seLinuxOptions: { type: spc_t }
+            capabilities:
+              drop: [ALL]
+              add: [CHOWN, DAC_OVERRIDE, FOWNER]
+          volumeMounts:
+            - { name: state, mountPath: /var/lib/weir }
+            - { name: sockets, mountPath: /run/weir }
       containers:
         - name: weir-node
           image: weir:0.8.0
@@ -134,10 +163,12 @@ spec:
             # The port is that of `listen`.
             - name: WEIR_GRPC_ADVERTISE
               value: "$(HOST_ADDRESS)"
+            - { name: WEIR_SECRET_FILE, value: /etc/weir/fleet/fleet.secret }
+            - { name: WEIR_INSECURE, value: "false" }
           # It gives all privileges up before its first tick.
           securityContext:
             runAsUser: 0
-            runAsGroup: 999
+            runAsGroup: 65530
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             # The runtime's own profiles of AppArmor and SELinux forbid pins below /sys/fs/bpf, and the host's directories.
@@ -163,6 +194,8 @@ spec:
           volumeMounts:
             - { name: config, mountPath: /etc/weir, readOnly: true }
             - { name: secret, mountPath: /etc/weir/secret, readOnly: true }
+            - { name: fleet-secret, mountPath: /etc/weir/fleet, readOnly: true }
+            - { name: console-token, mountPath: /etc/weir/console, readOnly: true }
             - { name: machine-id, mountPath: /etc/machine-id, readOnly: true }
             - { name: state, mountPath: /var/lib/weir }
             - { name: sockets, mountPath: /run/weir }
@@ -170,7 +203,11 @@ spec:
       volumes:
         - name: config
           configMap: { name: weir-node }
-        # It is optional so that the daemon starts, and names the missing file in its log.
+        # These three are optional so that the daemon starts, and names the missing file in its log.
+        - name: fleet-secret
+          secret: { secretName: "weir-fleet", optional: true, defaultMode: 256 }    # 0400
+        - name: console-token
+          secret: { secretName: "weir-console", optional: true }
         - name: secret
           secret: { secretName: zookeeper, optional: true }
         # With the saved policy, a host that boots enforces limits before it reaches the fleet.
@@ -215,7 +252,7 @@ spec:
           command: [sh, -c, "until weir-node --detach-all; do sleep 2; done"]
           securityContext:
             runAsUser: 0
-            runAsGroup: 999
+            runAsGroup: 65530
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             # The runtime's own profiles of AppArmor and SELinux forbid pins below /sys/fs/bpf, and the host's directories.
@@ -233,8 +270,8 @@ spec:
           command: [sleep, infinity]
           securityContext:
             runAsNonRoot: true
-            runAsUser: 65534
-            runAsGroup: 65534
+            runAsUser: 65528
+            runAsGroup: 65528
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             seccompProfile: { type: RuntimeDefault }

@@ -105,7 +105,7 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: { app.kubernetes.io/name: zookeeper }
-      securityContext: { fsGroup: 997 }
+      securityContext: { fsGroup: 65529 }
       initContainers:
         - name: identity
           image: weir-zookeeper:3.9
@@ -113,8 +113,8 @@ spec:
           command: [bash, -c, "expr ${HOSTNAME##*-} + 1 > /var/lib/zookeeper/myid"]
           securityContext:
             runAsNonRoot: true
-            runAsUser: 997
-            runAsGroup: 997
+            runAsUser: 65529
+            runAsGroup: 65529
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             seccompProfile: { type: RuntimeDefault }
@@ -154,8 +154,8 @@ spec:
               memory: 256Mi
           securityContext:
             runAsNonRoot: true
-            runAsUser: 997
-            runAsGroup: 997
+            runAsUser: 65529
+            runAsGroup: 65529
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             seccompProfile: { type: RuntimeDefault }

@@ -1,4 +1,7 @@
 # The values from which `cargo xtask manifests` generates deploy/kubernetes.
+existingSecret: weir-fleet
+console:
+  existingSecret: weir-console
 nodeSelector:
   weir.io/edge: "true"
 tolerations:
@@ -11,6 +14,12 @@ node:
       from: [10.244.0.0/16, "fd00:10:244::/56"]
 ratelimit:
   existingSecret: weir-peers
+  clients:
+    - podSelector: { matchLabels: { weir.io/ratelimit-client: "true" } }
+    - namespaceSelector: { matchLabels: { weir.io/ratelimit-client: "true" } }
+  monitoring:
+    - podSelector: { matchLabels: { weir.io/monitoring: "true" } }
+    - namespaceSelector: { matchLabels: { weir.io/monitoring: "true" } }
   files:
     edge.yaml: |
       domain: edge

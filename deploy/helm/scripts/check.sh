@@ -1,6 +1,6 @@
-# Checks the files of this directory, the interfaces in $INTERFACES, and the Secret in $HEADERS_SECRET.
+# Checks the files of this directory, the interfaces in $INTERFACES, and the Secrets in $FLEET_SECRET and $HEADERS_SECRET.
 #
-#   check.sh [KEY=SECRET...]      each KEY is a variable with the value of that key of a Secret
+#   check.sh [VARIABLE=SECRET/KEY...]      each VARIABLE has the value of that key of a Secret
 
 fail() {
     echo "$1"
@@ -14,10 +14,11 @@ for file in regions limits requests limits-with-forgetAfter; do
     [[ $(weir check --json $file 2>/dev/null) =~ \"document\":\"([a-z]+) ]] && kind=${BASH_REMATCH[1]}
     [[ $file == "$kind"* ]] || fail "$file: this value has a $kind file, expected a $file file"
 done
-for pair; do
-    key=${pair%=*}
-    [[ -n ${!key} ]] || fail "existingSecret: there is no Secret ${pair#*=} with the key '$key'"
+for entry; do
+    IFS='=/' read -r variable name key <<<"$entry"
+    [[ -n ${!variable} ]] || fail "existingSecret: there is no Secret $name with the key '$key'"
 done
+[[ -e $WEIR_SECRET_FILE ]] || fail "existingSecret: there is no Secret $FLEET_SECRET with the key 'fleet.secret'"
 weir-node --check --config node.toml --grpc-advertise localhost || exit
 [[ ! -e gate.toml ]] || weir-gate --check --config gate.toml || exit
 for interface in $INTERFACES; do

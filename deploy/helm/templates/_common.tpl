@@ -61,7 +61,7 @@ capabilities: { drop: [ALL] }
 {{/* The security context of a container that starts as root, in the group `weir`. Takes its capabilities. */}}
 {{- define "weir.privileged" -}}
 runAsUser: 0
-runAsGroup: 999
+runAsGroup: 65530
 allowPrivilegeEscalation: false
 readOnlyRootFilesystem: true
 # The runtime's own profiles of AppArmor and SELinux forbid pins below /sys/fs/bpf, and the host's directories.
@@ -70,6 +70,11 @@ seLinuxOptions: { type: spc_t }
 capabilities:
   drop: [ALL]
   add: [{{ . }}]
+{{- end }}
+
+{{/* The field that keeps the keys in `extraVolumes` readable if they have the group of the gates of 0.8.0. */}}
+{{- define "weir.groupOfKeys" -}}
+{{- if and .Values.gate.enabled .Values.gate.extraVolumeMounts }}securityContext: { supplementalGroups: [998] }{{ end }}
 {{- end }}
 
 {{/* The fields that spread the pods with this name over nodes. */}}

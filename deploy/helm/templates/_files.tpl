@@ -26,16 +26,18 @@ management = [
 [zookeeper]
 servers = {{ join "," $servers | toJson }}
 auth    = { user = "weir", password_file = "/etc/weir/secret/password" }
-# `advertise` and `[node] name` come from the pod's environment.
+# `advertise`, `[node] name` and `secret_file` come from the pod's environment.
 [grpc]
 listen = "[::]:7946"        # IPv4 too
 [http]
 {{- if .Values.exposeMonitoring }}
-listen   = "[::]:9600"
-insecure = true
+listen         = "[::]:9600"
+insecure       = true       # plain HTTP
 {{- else }}
-listen = "127.0.0.1:9600"
+listen         = "127.0.0.1:9600"
 {{- end }}
+token_file     = "/etc/weir/console/token"
+public_metrics = true
 {{ .Values.node.extraConfig }}
 {{- end }}
 

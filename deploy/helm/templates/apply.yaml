@@ -32,6 +32,8 @@ spec:
     spec:
       {{- include "weir.podOnHost" $ | nindent 6 }}
       restartPolicy: Never
+      # During an upgrade from 0.8.0, the daemon's socket may still have this group.
+      securityContext: { supplementalGroups: [999] }
       terminationGracePeriodSeconds: 1
       containers:
         - name: apply
@@ -40,7 +42,7 @@ spec:
           env: [{ name: USER, value: helm }]
           workingDir: /values
           command: [bash, -c, {{ $.Files.Get "scripts/apply.sh" | toJson }}, apply, {{ if include "weir.followsSource" $ }}missing{{ else }}{{ $mode }}{{ end }}]
-          securityContext: {{- include "weir.unprivileged" 999 | nindent 12 }}
+          securityContext: {{- include "weir.unprivileged" 65530 | nindent 12 }}
             seLinuxOptions: { type: spc_t }
           volumeMounts:
             - { name: documents, mountPath: /values, readOnly: true }

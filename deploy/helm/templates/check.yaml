@@ -1,12 +1,13 @@
 {{- /* Checks the files in the values with Weir's own programs, before anything changes. */}}
 {{- $events := "pre-install,pre-upgrade" }}
 {{- $ratelimit := and .Values.ratelimit.enabled .Values.ratelimit.files }}
-{{- /* The user's own Secrets, by the key that each must have. */}}
+{{- /* The user's own Secrets, each with the key that it must have. */}}
 {{- $secrets := dict }}
-{{- with .Values.zookeeper.existingSecret }}{{ $_ := set $secrets "password" . }}{{ end }}
-{{- with and .Values.ratelimit.enabled .Values.ratelimit.existingSecret }}{{ $_ := set $secrets "secret" . }}{{ end }}
+{{- with .Values.zookeeper.existingSecret }}{{ $_ := set $secrets "zookeeper" (list . "password") }}{{ end }}
+{{- with and .Values.ratelimit.enabled .Values.ratelimit.existingSecret }}{{ $_ := set $secrets "ratelimit" (list . "secret") }}{{ end }}
+{{- with (.Values.console).existingSecret }}{{ $_ := set $secrets "console" (list . "token") }}{{ end }}
 {{- $apiSecret := include "weir.apiSecret" . }}
-{{- with and $apiSecret .Values.gate.api.existingSecret }}{{ $_ := set $secrets "token" . }}{{ end }}
+{{- with and $apiSecret .Values.gate.api.existingSecret }}{{ $_ := set $secrets "api" (list . "token") }}{{ end }}
 apiVersion: v1
 kind: ConfigMap
 metadata: {{- include "weir.metadata" (list . "weir-check") | nindent 2 }}
@@ -41,6 +42,7 @@ spec:
     spec:
       {{- include "weir.podOnHost" . | nindent 6 }}
       restartPolicy: Never
+      {{- with include "weir.groupOfKeys" . }}{{ nindent 6 . }}{{ end }}
       # It looks for the interfaces of one host.
       hostNetwork: true
       containers:
@@ -52,8 +54,8 @@ spec:
             - -c
             - {{ .Files.Get "scripts/check.sh" | toJson }}
             - check
-            {{- range $key, $name := $secrets }}
-            - {{ $key }}={{ $name }}
+            {{- range $variable, $secret := $secrets }}
+            - {{ $variable }}={{ join "/" $secret }}
             {{- end }}
           env:
             {{- /* `default-route` is no name to look for. */}}
@@ -63,14 +65,17 @@ spec:
             - { name: WEIR_XDP_MODE, value: {{ . }} }
             {{- end }}
             - { name: HEADERS_SECRET, value: {{ .Values.gate.headersSecret | default "" | quote }} }
-            {{- range $key, $name := $secrets }}
-            - name: {{ $key }}
-              valueFrom: { secretKeyRef: { name: {{ quote $name }}, key: {{ $key }}, optional: true } }
+            - { name: FLEET_SECRET, value: {{ include "weir.fleetSecretName" . | quote }} }
+            - { name: WEIR_SECRET_FILE, value: /etc/weir/fleet/fleet.secret }
+            {{- range $variable, $secret := $secrets }}
+            - name: {{ $variable }}
+              valueFrom: { secretKeyRef: { name: {{ first $secret | quote }}, key: {{ last $secret }}, optional: true } }
             {{- end }}
-          securityContext: {{- include "weir.unprivileged" 998 | nindent 12 }}
+          securityContext: {{- include "weir.unprivileged" 65531 | nindent 12 }}
             seLinuxOptions: { type: spc_t }
           volumeMounts:
             - { name: config, mountPath: /values, readOnly: true }
+            - { name: fleet-secret, mountPath: /etc/weir/fleet, readOnly: true }
             - { name: machine-id, mountPath: /etc/machine-id, readOnly: true }
             {{- if .Values.gate.tlsSecret }}
             - { name: certificates, mountPath: /etc/weir/certificates, readOnly: true }
@@ -93,13 +98,15 @@ spec:
       volumes:
         - name: config
           configMap: { name: weir-check }
+        - name: fleet-secret
+          secret: { secretName: {{ include "weir.fleetSecretName" . | quote }}, optional: true }
         {{- if $ratelimit }}
         - name: ratelimit
           configMap: { name: weir-check-ratelimit }
         {{- end }}
         {{- if $apiSecret }}
         - name: api-token
-          {{- if $secrets.token }}
+          {{- if $secrets.api }}
           secret: { secretName: {{ quote $apiSecret }}, optional: true }
           {{- else }}
           configMap: { name: weir-check }

@@ -18,7 +18,7 @@ containers:
   - name: done
     {{- include "weir.image" (list . .Values.image) | nindent 4 }}
     command: [sleep, infinity]
-    securityContext: {{- include "weir.unprivileged" 65534 | nindent 6 }}
+    securityContext: {{- include "weir.unprivileged" 65528 | nindent 6 }}
 volumes:
   - name: bpffs
     hostPath: { path: /sys/fs/bpf, type: Directory }

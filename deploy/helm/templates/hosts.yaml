@@ -1,4 +1,5 @@
 {{- include "weir.checkPorts" . }}
+{{- include "weir.checkUpgrade" . }}
 {{- $gate := .Values.gate }}
 {{- $node := .Values.node }}
 {{- $apiSecret := include "weir.apiSecret" . }}
@@ -48,10 +49,15 @@ spec:
       annotations:
         kubectl.kubernetes.io/default-container: weir-node
         weir.io/files: {{ include "weir.hostFiles" . | sha256sum | trunc 16 | quote }}
+        weir.io/tls: "true"
+        {{- with include "weir.fingerprints" . }}
+        weir.io/secrets: {{ quote . }}
+        {{- end }}
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
       {{- include "weir.podOnHost" . | nindent 6 }}
       serviceAccountName: weir-node
+      {{- with include "weir.groupOfKeys" . }}{{ nindent 6 . }}{{ end }}
       hostNetwork: true
       dnsPolicy: ClusterFirstWithHostNet
       priorityClassName: {{ toYaml .Values.priorityClassName }}
@@ -61,9 +67,7 @@ spec:
       {{- else }}
       terminationGracePeriodSeconds: 10
       {{- end }}
-      {{- if or $gate.enabled (not $node.interfaces) $node.zoneFromLabel }}
       initContainers:
-      {{- end }}
       {{- if $node.zoneFromLabel }}
         - name: read-zone
           {{- include "weir.image" (list . .Values.image) | nindent 10 }}
@@ -71,7 +75,7 @@ spec:
           env:
             - name: NODE_NAME
               valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
-          securityContext: {{- include "weir.unprivileged" 65534 | nindent 12 }}
+          securityContext: {{- include "weir.unprivileged" 65528 | nindent 12 }}
           volumeMounts:
             - { name: zone, mountPath: /zone }
             - { name: account, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true }
@@ -80,12 +84,24 @@ spec:
         {{- /* The leader gives the floors of such a host to others, so an earlier program must not go on. */}}
         {{- include "weir.detachContainer" . | nindent 8 }}
       {{- end }}
-      {{- if $gate.enabled }}
         - name: own-state
           {{- include "weir.image" (list . .Values.image) | nindent 10 }}
-          command: [sh, -ec, "chown 998:998 /var/lib/weir-gate; chmod 0700 /var/lib/weir-gate"]
-          securityContext: {{- include "weir.privileged" "CHOWN, FOWNER" | nindent 12 }}
+          command:
+            - sh
+            - -ec
+            - |
+              # The files of 0.8.0 belong to the users 999 and 998.
+              chown -R --from=999 65530:65530 /var/lib/weir /run/weir
+              {{- if $gate.enabled }}
+              chown -R --from=998 65531:65531 /var/lib/weir-gate
+              chown 65531:65531 /var/lib/weir-gate
+              chmod 0700 /var/lib/weir-gate
+              {{- end }}
+          securityContext: {{- include "weir.privileged" "CHOWN, DAC_OVERRIDE, FOWNER" | nindent 12 }}
           volumeMounts:
+            - { name: state, mountPath: /var/lib/weir }
+            - { name: sockets, mountPath: /run/weir }
+      {{- if $gate.enabled }}
             - { name: counters, mountPath: /var/lib/weir-gate }
       {{- else }}
       containers:
@@ -108,6 +124,8 @@ spec:
             # The port is that of `listen`.
             - name: WEIR_GRPC_ADVERTISE
               value: "$(HOST_ADDRESS)"
+            - { name: WEIR_SECRET_FILE, value: /etc/weir/fleet/fleet.secret }
+            - { name: WEIR_INSECURE, value: {{ .Values.insecure | default false | quote }} }
             {{- with include "weir.xdpMode" . }}
             - { name: WEIR_XDP_MODE, value: {{ . }} }
             {{- end }}
@@ -129,6 +147,8 @@ spec:
           volumeMounts:
             - { name: config, mountPath: /etc/weir, readOnly: true }
             - { name: secret, mountPath: /etc/weir/secret, readOnly: true }
+            - { name: fleet-secret, mountPath: /etc/weir/fleet, readOnly: true }
+            - { name: console-token, mountPath: /etc/weir/console, readOnly: true }
             - { name: machine-id, mountPath: /etc/machine-id, readOnly: true }
             - { name: state, mountPath: /var/lib/weir }
             - { name: sockets, mountPath: /run/weir }
@@ -155,7 +175,7 @@ spec:
             - { name: api-redis, containerPort: 9603 }
             - { name: api-http, containerPort: 9602 }
             {{- end }}
-          securityContext: {{- include "weir.unprivileged" 998 | nindent 12 }}
+          securityContext: {{- include "weir.unprivileged" 65531 | nindent 12 }}
             seLinuxOptions: { type: spc_t }
           readinessProbe:
             httpGet: { host: 127.0.0.1, port: 9601, path: /readyz }
@@ -184,7 +204,11 @@ spec:
       volumes:
         - name: config
           configMap: { name: weir-node }
-        # It is optional so that the daemon starts, and names the missing file in its log.
+        # These three are optional so that the daemon starts, and names the missing file in its log.
+        - name: fleet-secret
+          secret: { secretName: {{ include "weir.fleetSecretName" . | quote }}, optional: true, defaultMode: 256 }    # 0400
+        - name: console-token
+          secret: { secretName: {{ include "weir.consoleSecretName" . | quote }}, optional: true }
         - name: secret
           secret: { secretName: {{ .Values.zookeeper.existingSecret | default "zookeeper" | toYaml }}, optional: true }
         # With the saved policy, a host that boots enforces limits before it reaches the fleet.

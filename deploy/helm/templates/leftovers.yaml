@@ -25,7 +25,7 @@ spec:
         - name: none
           {{- include "weir.image" (list $ $.Values.image) | nindent 10 }}
           command: ["true"]
-          securityContext: {{- include "weir.unprivileged" 65534 | nindent 12 }}
+          securityContext: {{- include "weir.unprivileged" 65528 | nindent 12 }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -5,7 +5,7 @@
 {{- $variables := dict
       "RUNTIME_ROOT" "/data" "RUNTIME_SUBDIRECTORY" "ratelimit" "RUNTIME_WATCH_ROOT" "false"
       "HEALTHY_WITH_AT_LEAST_ONE_CONFIG_LOADED" (not (empty $values.files)) "USE_STATSD" "false" "USE_PROMETHEUS" "true"
-      "WEIR_PEERS" "weir-peers:7947" "WEIR_STOP_DELAY" "10s" }}
+      "WEIR_PEERS" "weir-peers:7947" "WEIR_STOP_DELAY" "10s" "WEIR_INSECURE" (.Values.insecure | default false) }}
 {{- /* `helm upgrade --reuse-values` keeps the defaults of the installed chart, which may lack `persistence`. */}}
 {{- $persistence := $values.persistence | default dict }}
 {{- if $persistence.enabled }}{{ $_ := set $variables "WEIR_STATE_DIR" "/var/lib/ratelimit" }}{{ end }}
@@ -34,7 +34,7 @@ spec:
   template:
     metadata:
       labels: { app.kubernetes.io/name: weir-ratelimit }
-      annotations: { prometheus.io/scrape: "true", prometheus.io/port: "9090" }
+      annotations: { prometheus.io/scrape: "true", prometheus.io/port: "9090", weir.io/tls: "true" }
     spec:
       {{- include "weir.pod" . | nindent 6 }}
       automountServiceAccountToken: false
@@ -114,7 +114,7 @@ spec:
   ports:
     - { name: peers, port: 7947 }
 ---
-# Every client of port 7947 can change counters.
+# Every caller can spend the quotas of others, and metrics can have the values of descriptors.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {{- $metadata }}
@@ -123,7 +123,15 @@ spec:
     matchLabels: { app.kubernetes.io/name: weir-ratelimit }
   policyTypes: [Ingress]
   ingress:
-    - ports: [{ port: http }, { port: grpc }, { port: metrics }]
+    {{- /* A rule with an empty `from` would admit everyone. */}}
+    {{- with $values.clients }}
+    - ports: [{ port: http }, { port: grpc }]
+      from: {{- toYaml . | nindent 8 }}
+    {{- end }}
+    {{- with $values.monitoring }}
+    - ports: [{ port: metrics }]
+      from: {{- toYaml . | nindent 8 }}
+    {{- end }}
     - ports: [{ port: peers }]
       from:
         - podSelector:

@@ -11,8 +11,8 @@
 
 {{- $file := include "weir.regionsFile" . }}
 {{- $hasService := ((.Values.regions).service).enabled }}
-{{- if and (or $file $hasService) (not (regexMatch `(?m)^[ \t]*\[[ \t]*grpc\.tls[ \t]*\]` .Values.node.extraConfig)) }}
-{{- fail "regions: links between regions need certificates of one CA; add [grpc.tls] to node.extraConfig, as the chart's README shows" }}
+{{- if and (or $file $hasService) (not .Values.existingSecret) (not (regexMatch `(?m)^[ \t]*\[[ \t]*grpc\.tls[ \t]*\]` .Values.node.extraConfig)) }}
+{{- fail "regions: all regions need the same secret; set existingSecret, as the chart's README shows" }}
 {{- end }}
 {{- if contains "\x00" $file }}{{ fail "regions.file: the file seems to be UTF-16; save it as UTF-8" }}{{ end }}
 {{- if and $file (not (regexMatch (printf `(?m)^[^#\n]*\bname["']?[ \t]*=[ \t]*["']+%s["']` .Values.fleet) $file)) }}

@@ -10,6 +10,21 @@ data:
   {{ index . 2 }}: {{ dig "data" (index . 2) (randAlphaNum 43 | b64enc) $stored | quote }}
 {{- end }}
 
+{{- /* As a hook it belongs to no revision, so neither an upgrade nor a rollback changes it. */}}
+{{- with include "weir.newFleetSecret" . }}
+---
+apiVersion: v1
+kind: Secret
+metadata: {{- include "weir.metadata" (list $ "weir-fleet") | nindent 2 }}
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade
+    helm.sh/hook-weight: "0"
+data:
+  fleet.secret: {{ print . "\n" | b64enc | quote }}
+{{- end }}
+{{- if not (.Values.console).existingSecret }}
+{{- include "weir.secret" (list . "weir-console" "token") }}
+{{- end }}
 {{- if not .Values.zookeeper.existingSecret }}
 {{- include "weir.secret" (list . "zookeeper" "password") }}
 {{- end }}

@@ -46,4 +46,4 @@ spec:
         - name: wait
           {{- include "weir.image" (list . .Values.image) | nindent 10 }}
           command: [bash, -c, {{ .Files.Get "scripts/wait-for-detach.sh" | toJson }}, wait, "{{ add .Values.gate.stopDelaySeconds 180 }}"]
-          securityContext: {{- include "weir.unprivileged" 65534 | nindent 12 }}
+          securityContext: {{- include "weir.unprivileged" 65528 | nindent 12 }}

@@ -50,12 +50,26 @@ spec:
       {{- include "weir.pod" . | nindent 6 }}
       automountServiceAccountToken: false
       {{- include "weir.spread" "zookeeper" | nindent 6 }}
-      securityContext: { fsGroup: 997 }
+      securityContext: { fsGroup: 65529 }
       initContainers:
+        {{- if $values.persistence.enabled }}
+        # The files of 0.8.0 belong to the user 997, and `fsGroup` has no effect on some kinds of volumes.
+        - name: own-data
+          {{- include "weir.image" (list . $values.image) | nindent 10 }}
+          command: [sh, -c, "chown -R --from=997 65529:65529 /var/lib/zookeeper || echo 'the volume keeps its owners'"]
+          securityContext:
+            runAsUser: 0
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            seccompProfile: { type: RuntimeDefault }
+            capabilities: { drop: [ALL], add: [CHOWN, DAC_OVERRIDE] }
+          volumeMounts:
+            - { name: data, mountPath: /var/lib/zookeeper }
+        {{- end }}
         - name: identity
           {{- include "weir.image" (list . $values.image) | nindent 10 }}
           command: [bash, -c, "expr ${HOSTNAME##*-} + 1 > /var/lib/zookeeper/myid"]
-          securityContext: {{- include "weir.unprivileged" 997 | nindent 12 }}
+          securityContext: {{- include "weir.unprivileged" 65529 | nindent 12 }}
           volumeMounts:
             - { name: data, mountPath: /var/lib/zookeeper }
       containers:
@@ -83,7 +97,7 @@ spec:
             timeoutSeconds: 10
             failureThreshold: 6
           resources: {{- toYaml $values.resources | nindent 12 }}
-          securityContext: {{- include "weir.unprivileged" 997 | nindent 12 }}
+          securityContext: {{- include "weir.unprivileged" 65529 | nindent 12 }}
           volumeMounts:
             - { name: config, mountPath: /etc/zookeeper, readOnly: true }
             - { name: data, mountPath: /var/lib/zookeeper }

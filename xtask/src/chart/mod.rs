@@ -2,8 +2,13 @@
 
 #[cfg(test)]
 mod apply_tests;
+mod closing;
 
-use std::{fs, path::Path, process::Command};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
 
 use anyhow::{Context as _, Result, ensure};
 
@@ -65,7 +70,9 @@ const MANIFESTS: [Manifest; 5] = [
 ];
 
 /// Values that the chart must refuse, each with the key that the error must name.
-const WRONG_VALUES: [(&str, &str); 14] = [
+const WRONG_VALUES: [(&str, &str); 16] = [
+    ("insecure=maybe", "insecure"),
+    ("ratelimit.clients[0].pod=envoy", "pod"),
     ("regions.force=true", "force"),
     ("regions.from={eu.example.net}", "from"),
     ("gates.enabled=true", "gates"),
@@ -84,8 +91,8 @@ const WRONG_VALUES: [(&str, &str); 14] = [
 
 /// Values that contradict others, each with the explanation that the error must have.
 const CONFLICTS: [(&str, &str); 10] = [
-    ("regions.file=name = 'edge'", "add [grpc.tls]"),
-    ("regions.service.enabled=true", "add [grpc.tls]"),
+    ("regions.file=name = 'edge'", "set existingSecret"),
+    ("regions.service.enabled=true", "set existingSecret"),
     (
         "node.extraConfig=[grpc.tls],regions.file=name = 'edge-2'",
         "it has no region \"edge\"",
@@ -151,10 +158,30 @@ const RENDERINGS: &[(&str, &[&str])] = &[
         &["[client]\n    max_connections = 5000\n    max_buffered    = \"128 MB\"\n"],
     ),
     (
-        "node.extraConfig=[grpc.tls],regions.service.enabled=true,regions.from={192.0.2.0/24}",
+        "existingSecret=world,regions.service.enabled=true,regions.from={192.0.2.0/24}",
         &[
             "{ ports = [7946], from = [\"192.0.2.0/24\"] },",
             "loadBalancerSourceRanges: [\"192.0.2.0/24\"]",
+        ],
+    ),
+    (
+        "exposeMonitoring=true",
+        &[
+            "token_file     = \"/etc/weir/console/token\"\n    public_metrics = true\n",
+            "kind: Secret\nmetadata:\n  name: weir-console\n",
+        ],
+    ),
+    (
+        "ratelimit.enabled=true",
+        &[
+            "  ingress:\n    - ports: [{ port: peers }]\n",
+            "WEIR_INSECURE, value: \"false\"",
+        ],
+    ),
+    (
+        "ratelimit.clients[0].podSelector.matchLabels.app=envoy",
+        &[
+            "{ port: grpc }]\n      from:\n        - podSelector:\n            matchLabels:\n              app: envoy\n",
         ],
     ),
     ("gate.port=9602", &["containerPort: 9602"]),
@@ -223,7 +250,7 @@ pub(crate) fn tally() -> Result<Tally> {
     let linted = shell::output(helm()?.args(["lint", "--strict", CHART])).map(drop);
     // With `--reuse-values`, an upgrade lacks the values that the installed chart did not have.
     let upgraded = shell::output(&mut template(
-        "ratelimit.persistence=null,gate.api=null,regions=null",
+        "ratelimit.persistence=null,gate.api=null,regions=null,console=null,insecure=null,existingSecret=null,ratelimit.clients=null",
     )?)
     .map(drop);
     let manifests = MANIFESTS.iter().map(Manifest::check);
@@ -247,6 +274,7 @@ pub(crate) fn tally() -> Result<Tally> {
         check_api(),
         check_regions(),
         check_leftovers(),
+        closing::check(),
     ]
     .into_iter()
     .chain(manifests)
@@ -398,9 +426,7 @@ fn check_leftovers() -> Result<()> {
 {{- $names := list "weir-limits-0123abcd" "weir-node" (include "weir.documentsName" .) }}
 {{- dict "ConfigMap" $names "Job" $names | toJson }}
 {{- end }}"#;
-    let copy = shell::emptied(shell::target()?.join("chart-with-leftovers"))?;
-    let chart = shell::root().join(CHART).join(".");
-    shell::output(shell::command("cp").arg("-R").arg(chart).arg(&copy))?;
+    let copy = copy_chart("chart-with-leftovers")?;
     fs::write(copy.join("templates/_installed.tpl"), INSTALLED)?;
     let objects = shell::output(helm()?.args(["template", "weir"]).arg(&copy))?;
     let hooks: Vec<&str> = objects
@@ -427,6 +453,14 @@ fn check_leftovers() -> Result<()> {
         "the chart would remove objects that are in use"
     );
     Ok(())
+}
+
+/// Copies the chart to a directory with this name below `target`, and returns its path.
+fn copy_chart(name: &str) -> Result<PathBuf> {
+    let copy = shell::emptied(shell::target()?.join(name))?;
+    let chart = shell::root().join(CHART).join(".");
+    shell::output(shell::command("cp").arg("-R").arg(chart).arg(&copy))?;
+    Ok(copy)
 }
 
 fn check_limits(limits: &str, expected: &str) -> Result<()> {

@@ -48,6 +48,7 @@ fn play(sandbox: &Sandbox, terminal: &mut Terminal, findings: &mut Vec<Finding>)
         progress::note("Compose 2 is not tested, since only micromamba can install it");
     }
     progress::step("dashboards", || dashboards::check(terminal, findings))?;
+    progress::step("closed", || refuses_strangers(terminal))?;
     progress::step("requests", || {
         let output = MANUAL.follow("Send traffic of your own", terminal)?;
         let is_admitted = |line: &&str| line.starts_with("node") && line.ends_with(" 200");
@@ -69,6 +70,14 @@ fn play(sandbox: &Sandbox, terminal: &mut Terminal, findings: &mut Vec<Finding>)
         })
     })?);
     progress::step("failures", || {
+        // The volumes that the images of 0.8.0 have written must open.
+        terminal.run_all(&[
+            "docker compose stop --timeout 2 gate3 node3",
+            "docker run --rm -v weir_state3:/a -v weir_counters3:/b --entrypoint sh weir:0.8.0 -ec 'chown -R 999:999 /a; chown -R 998:998 /b'",
+            "docker compose up -d gate3",
+        ])?;
+        terminal.until("docker compose exec node3 weir status", "")?;
+        terminal.run("docker run --rm -v weir_state3:/a -v weir_counters3:/b --entrypoint sh weir:0.8.0 -c '! find /a /b -nouser | grep .'")?;
         MANUAL.follow("Other failures", terminal)?;
         terminal.until("curl -sS 198.19.53.23:8080/api", "admitted")?;
         terminal.until("docker compose logs zookeeper2", "org.apache.zookeeper")?;
@@ -83,6 +92,27 @@ fn play(sandbox: &Sandbox, terminal: &mut Terminal, findings: &mut Vec<Finding>)
         )
     })?;
     progress::step("down", || MANUAL.follow("Remove it", terminal).map(drop))
+}
+
+/// Checks that a container without secrets reads only metrics.
+fn refuses_strangers(terminal: &mut Terminal) -> Result<()> {
+    const STRANGER: &str = "docker run --rm --network weir_fleet --entrypoint";
+    let curl = format!("{STRANGER} curl weir:0.8.0 -fsS --noproxy '*' --max-time 10");
+    terminal.until(
+        "docker exec $(docker ps -qf name=node1) weir status --json",
+        r#""is_closed":true"#,
+    )?;
+    terminal.run_all(&[
+        &format!("{curl} 198.19.53.21:9600/metrics"),
+        &format!("! {STRANGER} weir weir:0.8.0 --address http://198.19.53.21:7946 limits"),
+        &format!("! {curl} --no-fail --http2-prior-knowledge 198.19.53.21:7947"),
+        &format!("! {curl} --no-fail --http2-prior-knowledge 198.19.53.51:7947"),
+    ])?;
+    terminal.fails(&format!("{curl} 198.19.53.21:9600/events"), "401")?;
+    terminal.fails(
+        &format!("{curl} -H 'host: localhost' 198.19.53.41:9600/events"),
+        "403",
+    )
 }
 
 /// Runs the first command of the manual without any of its images, until it shows a dropped packet and a 429.

@@ -6,7 +6,7 @@ mod regions;
 
 use std::{net::SocketAddr, os::unix::fs::symlink, time::Instant};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use weir_chaos_arguments::deployment::KubernetesTest;
 
 use super::{
@@ -98,6 +98,7 @@ fn chart(
             "kubectl -n weir rollout status daemonset/weir-node deployment/ratelimit --timeout 5m",
         ])
     })?;
+    progress::step("closing", || closes_and_changes_secret(terminal, findings))?;
     progress::step("upgrade", || {
         let address = terminal
             .run("kubectl -n weir get service weir-gate -o 'jsonpath={.spec.clusterIP}'")?;
@@ -159,6 +160,40 @@ fn chart(
     })
 }
 
+/// Follows the two rounds and the three, and checks that Helm refuses to skip one and that only monitoring is open.
+fn closes_and_changes_secret(terminal: &mut Terminal, findings: &mut Vec<Finding>) -> Result<()> {
+    const SECRET: &str = "kubectl -n weir get secret weir-fleet -o 'jsonpath={.data}'";
+    terminal.run_all(&[
+        &format!(
+            "{UPGRADE} --set exposeMonitoring=true,ratelimit.clients[0].ipBlock.cidr={ROUTER}/32"
+        ),
+        "kubectl -n weir rollout status daemonset/weir-node deployment/ratelimit --timeout 10m",
+        "pretend_open_release",
+    ])?;
+    terminal.fails(UPGRADE, "two rounds")?;
+    let before = terminal.run(SECRET)?;
+    findings.push(pings_lost(terminal, |terminal| {
+        CHART.follow("From 0.8.0", terminal)?;
+        ensure!(
+            terminal.run(SECRET)? == before,
+            "an upgrade has changed the secret"
+        );
+        CHART.follow("Change the secret", terminal).map(drop)
+    })?);
+    terminal.run("store <old.secret")?;
+    terminal.fails(UPGRADE, "three rounds")?;
+    terminal.until(&format!("{WEIR} status --json"), r#""is_closed":true"#)?;
+    terminal.fails("curl -fsS 192.0.2.11:9600/events", "401")?;
+    terminal.run_all(&[
+        "store <new.secret",
+        "! on edge-1 find /var/lib/weir{,-gate} /run/weir -uid 999 -o -uid 998 | grep .",
+        "curl -fsS 192.0.2.11:9600/metrics 192.0.2.11:9601/readyz",
+        "! curl -sS --max-time 10 --http2-prior-knowledge 192.0.2.11:7946",
+        "! curl -sS --max-time 10 --http2-prior-knowledge 192.0.2.11:7947",
+        r#"curl -fsS 192.0.2.11:9600/nodes --oauth2-bearer "$(kubectl -n weir get secret weir-console -o 'jsonpath={.data.token}' | base64 -d)" | grep edge-3"#,
+    ])
+}
+
 /// Checks that both ports of the Service need the token and lead to the caller's node, and that the gates count together.
 fn serves_applications(terminal: &mut Terminal) -> Result<()> {
     const CALL: &str = r#"curl -sS --max-time 10 --json '{"action":"export","customer":"acme"}'"#;
@@ -197,6 +232,8 @@ fn refuses_bad_values(terminal: &mut Terminal) -> Result<()> {
         ("--set 'ratelimit.files.a=domian: a'", "domian"),
         ("--set gate.tlsSecret=absent", "/etc/weir/certificates"),
         ("--set gate.headersSecret=absent", "no Secret absent"),
+        ("--set existingSecret=absent", "no Secret absent"),
+        ("--set console.existingSecret=absent", "no Secret absent"),
         ("--set ratelimit.existingSecret=absent", "no Secret absent"),
         (
             "--set gate.api.enabled=true,gate.api.existingSecret=absent",
@@ -227,6 +264,8 @@ fn refuses_bad_values(terminal: &mut Terminal) -> Result<()> {
 fn manifests(terminal: &mut Terminal, findings: &mut Vec<Finding>) -> Result<()> {
     progress::step("bad starts", || {
         terminal.run("kubectl apply -f deploy/kubernetes/weir.yaml; kubectl label node edge-1 weir.io/edge=true")?;
+        terminal.until("node_logs", "/etc/weir/fleet/fleet.secret")?;
+        terminal.run("for pair in fleet=fleet.secret console=token; do kubectl -n weir create secret generic weir-${pair%=*} --from-literal ${pair#*=}=$(openssl rand -hex 32); done; kubectl -n weir delete pods --all")?;
         terminal.until("node_logs", "/etc/weir/secret/password")?;
         terminal.run("kubectl -n weir create secret generic zookeeper --from-literal password=x; kubectl -n weir delete pods --all")?;
         terminal.until("node_logs", "cannot use this ZooKeeper server")?;

@@ -10,14 +10,7 @@ const VALUES: &str = r#"
 ratelimit: { enabled: false }
 gate: { stopDelaySeconds: 0 }
 regions: { from: [192.0.2.8/29] }
-extraVolumes: [{ name: tls, hostPath: { path: /run/tls, type: Directory } }]
-node:
-  extraVolumeMounts: [{ name: tls, mountPath: /tls, readOnly: true }]
-  extraConfig: |
-    [grpc.tls]
-    ca_file          = "/tls/ca.pem"
-    certificate_file = "/tls/node.pem"
-    key_file         = "/tls/node.key"
+existingSecret: world
 "#;
 const LIMITS: &str = r#"version = 2
 [fleet]
@@ -41,7 +34,6 @@ pub(super) fn test(terminal: &mut Terminal, findings: &mut Vec<Finding>) -> Resu
         }
         terminal.write("limits.toml", LIMITS)?;
         terminal.run_all(&[
-            "certify_nodes",
             "kubectl label node edge-{1,2} region=us",
             "kubectl label node edge-3 region=eu",
         ])?;

@@ -60,15 +60,11 @@ END
     done
 }
 
-# Gives each node a certificate of one CA, in its /run/tls.
-certify_nodes() {
-    local name id
-    local run=(docker run --rm --network none --user 0 --volume "$PWD/tls:/tls" --workdir /tls)
-    mkdir tls && printf '%s\n' 'fleet = "any"' 'interfaces = []' 'zookeeper.servers = "localhost:2181"' 'grpc.listen = "127.0.0.1:7946"' >tls/node.toml &&
-        "${run[@]}" --entrypoint weir weir:next cert ca || return
-    for name in edge-{1,2,3}; do
-        id=$("${run[@]}" --volume ~/$name/machine-id:/etc/machine-id --entrypoint weir-node weir:next --config node.toml --identity) &&
-            "${run[@]}" --entrypoint weir weir:next cert node node --id "$id" --out $name &&
-            on $name install -D -g 999 -m 0640 -t /run/tls "$PWD"/tls/{ca.pem,$name/node.{pem,key}} || return
-    done
+# Makes the running pods look like those of 0.8.0 to the chart, and gives each host files of that release's users.
+pretend_open_release() {
+    kubectl -n weir annotate pods --all weir.io/tls- weir.io/secrets- &&
+        for name in edge-{1,2,3}; do
+            on $name install -o 999 -g 999 -m 0600 /dev/null /var/lib/weir/earlier &&
+                on $name install -o 998 -g 998 -m 0600 /dev/null /var/lib/weir-gate/earlier || return
+        done
 }
