@@ -22,8 +22,16 @@ use crate::{
 
 /// The root of the fleet in ZooKeeper.
 const ROOT: &str = "/weir/us";
-/// The directory of locks, which other programs may read.
-const LOCKS: &str = "/weir/us/locks";
+/// The znodes below the root that describe locks. Other programs may read them.
+const OF_LOCKS: [&str; 7] = [
+    "named-locks",
+    "lock-slots",
+    "kept-locks",
+    "kept-commands",
+    "done-jobs",
+    "lock-notes",
+    "fence-base",
+];
 /// A version that no znode has. ZooKeeper checks the ACL first, so a write with it shows the permission and changes nothing.
 const NO_VERSION: i32 = i32::MAX;
 
@@ -56,7 +64,7 @@ impl Stranger {
         let ports = stranger.open_ports(&[])?;
         ensure!(
             ports.len() == stranger.nodes.len() + stranger.gates.len()
-                && stranger.znodes.contains(LOCKS),
+                && stranger.znodes.contains(&format!("{ROOT}/api-keys")),
             "the earlier release is not open: the ports {ports:?} and the znodes {:?} are",
             stranger.znodes
         );
@@ -156,7 +164,10 @@ impl Stranger {
                         waiting.push(child);
                     }
                 }
-                if is_readable && !path.starts_with(LOCKS) || is_writable(&client, &path).await? {
+                let is_lock = OF_LOCKS
+                    .iter()
+                    .any(|name| path.starts_with(&format!("{ROOT}/{name}")));
+                if is_readable && !is_lock || is_writable(&client, &path).await? {
                     open.insert(path);
                 }
             }
