@@ -1,13 +1,16 @@
 //! The route of a request: paths in their normal form, and the table of routes.
 //!
 //! `tree` finds the routes that match as the most tolerant server reads a path, and `selection` takes one
-//! of them. `slashes` and `literal` refuse a path that another server would read as that of another route.
+//! of them, within the rule of `guards`. `slashes` and `literal` refuse a path that another server would read as that
+//! of another route.
 #![no_std]
 #![forbid(unsafe_code)]
 
 extern crate alloc;
 
 mod edges;
+mod fit;
+mod guards;
 mod hosts;
 mod literal;
 mod path;

@@ -8,8 +8,10 @@ use alloc::{format, string::String, vec, vec::Vec};
 use weir_model::requests::Route;
 
 use crate::{
+    fit::{has_spelling, takes},
+    guards::Guards,
     path::{NAMELESS, fill_empty_segments, is_unreserved, unescape},
-    selection::{has_spelling, takes},
+    tree::Groups,
 };
 
 /// Maximum number of routes that are remembered as hiding worse ones. Further ones hide none, so the
@@ -42,24 +44,26 @@ pub(super) fn forms(path: &str) -> Vec<String> {
 }
 
 /// Returns true if some server finds a route that is stricter than `taken`. `groups` has the routes that
-/// match `path` for a server that tolerates everything, the best first.
-pub(super) fn reaches_stricter_route<'t>(
+/// match `path` for a server that tolerates everything.
+pub(super) fn reaches_stricter_route(
     routes: &[Route],
-    groups: impl Iterator<Item = &'t [usize]>,
+    groups: &Groups<'_>,
     method: &str,
     path: &str,
     taken: &Route,
 ) -> bool {
     let oddities = oddities(path);
     let mut hiding: Vec<Vec<bool>> = Vec::new();
-    for group in groups {
-        let needed = needed_by(&routes[group[0]], &oddities);
+    let guards = Guards { routes, method };
+    let mut worse = groups.best_first();
+    while let Some(own) = worse.next() {
+        let needed = needed_by(&routes[own.routes[0]], &oddities);
         // A server that tolerates enough for this group would have stopped at that better one.
         let hides = |better: &Vec<bool>| better.iter().zip(&needed).all(|(its, own)| its <= own);
         if hiding.iter().any(hides) {
             continue;
         }
-        let mut group = group.iter().map(|&index| &routes[index]);
+        let mut group = own.routes.iter().map(|&index| &routes[index]);
         let certain = group
             .clone()
             .find(|route| takes(route, method) && has_spelling(route, path));
@@ -70,10 +74,21 @@ pub(super) fn reaches_stricter_route<'t>(
                     && (takes(route, method) || !route.has_same_guard(taken))
             }),
         };
-        if is_stricter || certain.is_some() && !needed.contains(&true) {
-            return is_stricter;
+        if is_stricter {
+            return true;
         }
-        if certain.is_some() && hiding.len() < MAX_HIDING_ROUTES {
+        // An exception from a guard counts only if each server that matches this group matches it too.
+        let may_except =
+            |other: &Route| has_spelling(other, path) && hides(&needed_by(other, &oddities));
+        if certain
+            .is_none_or(|route| guards.is_kept_in_any_case(route, own, worse.clone(), may_except))
+        {
+            continue;
+        }
+        if !needed.contains(&true) {
+            return false;
+        }
+        if hiding.len() < MAX_HIDING_ROUTES {
             hiding.push(needed);
         }
     }

@@ -4,7 +4,11 @@ use alloc::vec::Vec;
 
 use weir_model::requests::{Requests, Route};
 
-use crate::path::{name_of, names};
+use crate::{
+    fit::{has_spelling, takes},
+    guards::Guards,
+    tree::Groups,
+};
 
 /// The result of a look-up. Numbers are positions in [`Requests::routes`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,28 +26,39 @@ pub enum Match {
     NotFound,
 }
 
-/// Selects the route. `groups` has the routes that match `path` in any letter case, the best first.
-pub(super) fn select<'t>(
-    requests: &Requests,
-    groups: impl Iterator<Item = &'t [usize]>,
-    method: &str,
-    path: &str,
-) -> Match {
+/// Selects the route. `groups` has the routes that match `path` in any letter case.
+pub(super) fn select(requests: &Requests, groups: &Groups<'_>, method: &str, path: &str) -> Match {
     let routes = &requests.routes;
     // These have a better rank than the route that is taken.
     let mut with_other_case = Vec::new();
     let mut with_other_methods: Vec<usize> = Vec::new();
-    for group in groups {
-        let matching = group
-            .iter()
-            .copied()
-            .filter(|&index| has_spelling(&routes[index], path));
+    let guards = Guards { routes, method };
+    let is_spelled = |route: &Route| has_spelling(route, path);
+    // The number of groups before the one that keeps the request from a better route.
+    let mut passed_over = 0;
+    let mut is_kept = false;
+    let mut worse = groups.best_first();
+    while let Some(group) = worse.next() {
+        let is_passed_over = passed_over > 0;
+        passed_over -= usize::from(is_passed_over);
+        let matching = group.routes.iter().copied();
+        let matching = matching.filter(|&index| is_spelled(&routes[index]));
+        if matching.clone().next().is_none() {
+            with_other_case.push(group.routes);
+            continue;
+        }
+        if is_passed_over {
+            continue;
+        }
+        let keeper = |index: usize| {
+            guards.keeper(&routes[index], group, worse.clone(), is_spelled, is_spelled)
+        };
         let Some(index) = matching
             .clone()
             .find(|&index| takes(&routes[index], method))
         else {
-            if matching.clone().next().is_none() {
-                with_other_case.push(group);
+            // Routes that would lose the request do not refuse its method, unless it was kept for their guard.
+            if !is_kept && matching.clone().all(|index| keeper(index).is_some()) {
                 continue;
             }
             with_other_methods.extend(matching);
@@ -52,6 +67,10 @@ pub(super) fn select<'t>(
             }
             break;
         };
+        if let Some(position) = keeper(index) {
+            (passed_over, is_kept) = (position, true);
+            continue;
+        }
         let taken = &routes[index];
         if !with_other_methods
             .iter()
@@ -65,7 +84,8 @@ pub(super) fn select<'t>(
         }
         let is_ambiguous = with_other_case
             .iter()
-            .any(|group| protects_more(requests, group, method, taken));
+            .any(|group| protects_more(requests, group, method, taken))
+            || guards.is_kept_in_any_case(taken, group, worse, is_spelled);
         return if is_ambiguous {
             Match::Ambiguous
         } else {
@@ -78,31 +98,6 @@ pub(super) fn select<'t>(
     Match::MethodNotAllowed {
         routes: with_other_methods,
     }
-}
-
-/// Returns true if `path`, which matches the route apart from letter case, has a case that the route accepts.
-pub(super) fn has_spelling(route: &Route, path: &str) -> bool {
-    let has_capitals = |text: &str| {
-        text.bytes()
-            .fold(false, |found, byte| found | may_be_capital(byte))
-    };
-    path.starts_with(&route.path)
-        || !has_capitals(path) && !has_capitals(&route.path)
-        || route.segments().zip(names(path)).all(|(own, sent)| {
-            own.map(name_of).is_none_or(|own| {
-                own == sent || route.ignores_case && own.eq_ignore_ascii_case(&sent)
-            })
-        })
-}
-
-const fn may_be_capital(byte: u8) -> bool {
-    byte.is_ascii_uppercase() || byte == b'%' || !byte.is_ascii()
-}
-
-/// Returns true if no other route may take the method. Django reads `post` as `POST`, so case is ignored.
-pub(super) fn takes(route: &Route, method: &str) -> bool {
-    let mut methods = route.methods.iter();
-    route.methods.is_empty() || methods.any(|listed| listed.eq_ignore_ascii_case(method))
 }
 
 /// Returns true if the routes of `group` would refuse or count a request that `taken` does not.

@@ -116,7 +116,7 @@ struct Lookup<'a> {
 impl Lookup<'_> {
     fn select(&self, reading: Reading<'_>) -> Match {
         let groups = self.tree.matching(&self.hosts, reading);
-        select(self.requests, groups, self.method, reading.path)
+        select(self.requests, &groups, self.method, reading.path)
     }
 
     fn find(&self, path: &str) -> Match {
@@ -152,7 +152,13 @@ impl Lookup<'_> {
     fn is_guarded_literally(&self, path: &str, taken: &Route) -> bool {
         literal::forms(path).iter().any(|form| {
             let groups = self.tree.matching(&self.hosts, Reading::whole(form));
-            literal::reaches_stricter_route(&self.requests.routes, groups, self.method, form, taken)
+            literal::reaches_stricter_route(
+                &self.requests.routes,
+                &groups,
+                self.method,
+                form,
+                taken,
+            )
         })
     }
 }

@@ -40,6 +40,25 @@ struct Routes {
     prefix: Vec<usize>,
 }
 
+/// The routes of one rank that match a request.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Group<'t> {
+    /// Their positions. They have the same path, apart from letter case and the names of variables.
+    pub(super) routes: &'t [usize],
+    /// A number that is higher for a more specific `host`, and 0 for none.
+    pub(super) host_rank: usize,
+}
+
+/// The groups that match a request, from the worst to the best.
+#[derive(Default)]
+pub(super) struct Groups<'t>(ShortList<Group<'t>>);
+
+impl<'t> Groups<'t> {
+    pub(super) fn best_first(&self) -> impl Iterator<Item = Group<'t>> + Clone {
+        (0..self.0.len()).rev().map(|at| self.0[at])
+    }
+}
+
 /// A path as one kind of server reads it.
 #[derive(Clone, Copy)]
 pub(super) struct Reading<'a> {
@@ -105,13 +124,9 @@ impl Tree {
 
     /// Returns the routes that match in any letter case, in groups of equal rank. More segments come first,
     /// then the first literal segment, then the better host, then `exact`.
-    pub(super) fn matching(
-        &self,
-        hosts: &MatchedHosts,
-        reading: Reading<'_>,
-    ) -> impl Iterator<Item = &[usize]> {
+    pub(super) fn matching(&self, hosts: &MatchedHosts, reading: Reading<'_>) -> Groups<'_> {
         // Both lists grow from the worst to the best. Each round visits the nodes of one depth.
-        let mut groups = ShortList::default();
+        let mut groups = Groups::default();
         let mut reached = ShortList::default();
         reached.push(ROOT);
         let mut round = 0..1;
@@ -137,7 +152,7 @@ impl Tree {
             }
             round = round.end..reached.len();
         }
-        (0..groups.len()).rev().map(move |at| groups[at])
+        groups
     }
 }
 
@@ -146,22 +161,15 @@ impl Node {
         self.has_literal_children || self.variable_child.is_some() || self.has_exact_routes
     }
 
-    fn add_groups<'t>(
-        &'t self,
-        hosts: &MatchedHosts,
-        is_end: bool,
-        groups: &mut ShortList<&'t [usize]>,
-    ) {
-        self.for_every_host.add_groups(is_end, groups);
+    fn add_groups<'t>(&'t self, hosts: &MatchedHosts, is_end: bool, groups: &mut Groups<'t>) {
+        self.for_every_host.add_groups(0, is_end, groups);
         if self.by_host.is_empty() {
             return;
         }
-        for routes in hosts
-            .best_first()
-            .rev()
-            .filter_map(|host| self.by_host.get(host))
-        {
-            routes.add_groups(is_end, groups);
+        for (host_rank, host) in (1..).zip(hosts.best_first().rev()) {
+            if let Some(routes) = self.by_host.get(host) {
+                routes.add_groups(host_rank, is_end, groups);
+            }
         }
     }
 }
@@ -175,12 +183,13 @@ impl Routes {
         }
     }
 
-    fn add_groups<'t>(&'t self, is_end: bool, groups: &mut ShortList<&'t [usize]>) {
+    fn add_groups<'t>(&'t self, host_rank: usize, is_end: bool, groups: &mut Groups<'t>) {
+        let mut add = |routes| groups.0.push(Group { routes, host_rank });
         if !self.prefix.is_empty() {
-            groups.push(&self.prefix);
+            add(&self.prefix);
         }
         if is_end && !self.exact.is_empty() {
-            groups.push(&self.exact);
+            add(&self.exact);
         }
     }
 }

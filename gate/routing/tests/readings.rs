@@ -146,9 +146,7 @@ impl Server {
         if !has_length || !own.iter().zip(sent).all(fits) {
             return None;
         }
-        let host = HOSTS
-            .iter()
-            .position(|host| *host == route.hosts.concat())?;
+        let host = host_rank(route)?;
         Some((
             own.len(),
             Vec::from_iter(own.iter().map(Option::is_some)),
@@ -166,6 +164,33 @@ impl Server {
             .filter_map(|route| Some(((self.rank(route, sent)?, route.methods.len()), route)));
         Some(ranked.max_by(|one, other| one.0.cmp(&other.0))?.1)
     }
+
+    /// Returns the matching routes within which no better one for `GET` matches. Their guards have no exception.
+    fn innermost<'r>(self, requests: &'r Requests, sent: &[String]) -> Vec<&'r Route> {
+        let rank = |route: &Route| Some((self.rank(route, sent)?, route.methods.len()));
+        let all = requests.routes.iter();
+        let matching = Vec::from_iter(all.filter_map(|route| Some((rank(route)?, route))));
+        let has_no_exception = |(own, route): &&(_, &Route)| {
+            let mut better = matching.iter().filter(|(its, _)| its > own);
+            !better.any(|(_, other)| other.methods != ["PUT"] && is_within(other, route))
+        };
+        matching
+            .iter()
+            .filter(has_no_exception)
+            .map(|(_, route)| *route)
+            .collect()
+    }
+}
+
+fn host_rank(route: &Route) -> Option<usize> {
+    HOSTS.iter().position(|host| *host == route.hosts.concat())
+}
+
+/// Returns true if all requests of `inner` are below the host and the path of `outer`.
+fn is_within(inner: &Route, outer: &Route) -> bool {
+    let mut segments = inner.segments().zip(outer.segments());
+    host_rank(inner) >= host_rank(outer)
+        && segments.all(|(own, its)| own.is_some() || its.is_none())
 }
 
 /// Checks that no server reads a path of `taken` as one with another guard, or with another counter.
@@ -193,6 +218,17 @@ fn check_servers(requests: &Requests, taken: &Route, path: &str, counted: Option
         assert!(meant.service().is_some(), "{}", case());
         assert!(meant.auth.len() <= taken.auth.len(), "{}", case());
         assert!(meant.from.len() <= taken.from.len(), "{}", case());
+        for route in server.innermost(requests, &sent) {
+            let is_avoided = route.methods != ["PUT"] && route.has_stronger_guard_than(taken);
+            assert!(!is_avoided, "{} is avoided: {}", route.name, case());
+        }
+        // A guard has kept the request from the limits of a more open route.
+        if taken.has_stronger_guard_than(meant)
+            && !meant.is_closed()
+            && server.rank(taken, &sent).is_some()
+        {
+            continue;
+        }
         // For other servers `a;p` is a value of its own, so it avoids no limit of `a`.
         if let Some(counted) =
             counted.filter(|_| server.removes_parameters && !meant.limits.is_empty())
@@ -231,8 +267,20 @@ proptest! {
             let passes = |better: &Route| requests.version.defaults().passes_methods_to_shorter_paths
                 && best.is_some_and(|best| (&best.auth, &best.from) == (&better.auth, &better.from));
             let is_allowed = requests.routes.iter().filter(|route| server.rank(route, &sent) > rank).all(passes);
+            let innermost = server.innermost(&requests, &sent);
+            let is_kept = |wanted: &Route| server.rank(wanted, &sent).is_some() && innermost.iter().any(|route| {
+                route.has_stronger_guard_than(wanted) && server.rank(route, &sent) < server.rank(wanted, &sent) && !is_within(wanted, route)
+            });
+            // The best route, or a better one for another method, may lose the request to a guard.
+            let is_contested = requests.routes.iter().any(|route| server.rank(route, &sent) >= rank && is_kept(route));
             for path in [format!("{path}/"), path] {
                 match table.find(&requests, HOST, "GET", &path).unwrap().0 {
+                    Match::Route(index) if is_contested => {
+                        let taken = &requests.routes[index];
+                        prop_assert!(server.rank(taken, &sent).is_some() && !best.unwrap().is_stricter_than(taken), "{path}");
+                        prop_assert!(!innermost.iter().any(|route| route.methods != ["PUT"] && route.has_stronger_guard_than(taken)), "{path}");
+                    }
+                    Match::MethodNotAllowed { .. } if is_contested => {}
                     Match::Route(index) => prop_assert!(is_allowed && best == Some(&requests.routes[index]), "{path}"),
                     Match::MethodNotAllowed { .. } => prop_assert!(!is_allowed, "{path}"),
                     other => prop_assert!(other == Match::NotFound && is_allowed && best.is_none(), "{path}"),

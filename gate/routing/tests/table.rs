@@ -253,6 +253,82 @@ fn rank_is_length_then_first_literal_then_host_then_exactness() {
     expect(&table, &rows);
 }
 
+/// Returns a [`table`] of version 2, in which the routes at these positions have these ways to authenticate.
+fn guarded(rows: &[(&str, &str, &str)], guards: &[(usize, &[usize])]) -> Requests {
+    let mut requests = table(rows);
+    requests.version = Version::Two;
+    for &(position, auth) in guards {
+        requests.routes[position].auth = auth.to_vec();
+    }
+    requests
+}
+
+#[test]
+fn a_variable_takes_no_request_from_a_stronger_guard() {
+    let rows = [
+        ("", "/admin", ""),
+        ("", "/{lang}/docs", "GET"),
+        ("", "/admin/public", ""),
+        ("", "/{lang}/{topic}/help", ""),
+        ("", "/{lang}/team", ""),
+        ("", "/{lang}/team/photos", ""),
+        ("", "/{lang}/orders", ""),
+        ("", "/{lang}/billing", ""),
+        ("", "/{tenant}/keys", "PUT"),
+        ("", "/static/{file}", ""),
+    ];
+    let guards: [(_, &[_]); _] = [(0, &[0]), (4, &[0]), (6, &[0, 1]), (7, &[1]), (8, &[0])];
+    let expected = [
+        ("GET h/en/docs", 1),
+        ("GET h/admin/docs", 0),
+        ("POST h/admin/docs/a", 0),
+        ("GET h/%61dmin;x/docs", 0),
+        ("GET h/Admin/docs", 404),
+        ("GET h/admin/a/help", 0),
+        ("GET h/admin/public/help", 3),
+        ("GET h/admin/Public/help", 0),
+        ("GET h/admin/public;x/help", 404),
+        ("GET h/admin/team", 4),
+        ("GET h/en/team/photos", 5),
+        ("GET h/admin/team/photos", 0),
+        ("GET h/admin/orders", 0),
+        // Each of the two guards admits clients that the other refuses.
+        ("GET h/admin/billing", 7),
+        ("PUT h/static/keys", 8),
+        ("GET h/static/keys", 405),
+    ];
+    expect(&guarded(&rows, &guards), &expected);
+}
+
+#[test]
+fn a_wider_host_takes_no_request_from_a_stronger_guard() {
+    let rows = [
+        ("in.a.test", "/", ""),
+        ("", "/status", ""),
+        ("*.a.test", "/news", ""),
+        ("in.a.test b.test", "/api", ""),
+        ("", "/api/login", ""),
+        ("", "/metrics", ""),
+        ("*.closed.test", "/", ""),
+        ("www.closed.test", "/news", ""),
+    ];
+    let expected = [
+        ("GET b.test/status", 1),
+        ("GET IN.a.test.:80/status/users", 0),
+        ("GET www.a.test/news", 2),
+        ("GET in.a.test/news", 0),
+        ("GET in.a.test/api", 3),
+        ("GET in.a.test/api/login", 4),
+        ("GET in.a.test/metrics", 5),
+        ("GET www.closed.test/status", 6),
+        ("GET www.closed.test/news", 7),
+    ];
+    expect(
+        &guarded(&rows, &[(0, &[0]), (5, &[1]), (6, &[0])]),
+        &expected,
+    );
+}
+
 #[test]
 fn odd_spellings_pass_unless_they_may_mean_a_guarded_route() {
     let mut requests = table(&[

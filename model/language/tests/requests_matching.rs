@@ -5,6 +5,7 @@ use weir_language::requests::{Scope, check};
 
 const ADMIN_HOST: &str = "host = 'admin.a.test'\nfrom = '192.0.2.0/24'";
 const OFFICE: &str = "from = '192.0.2.0/24'";
+const BRANCH: &str = "from = '198.51.100.0/24'";
 const EXACT: &str = "exact = true";
 
 /// Returns a file with the routes `r0`, `r1` and so on, each from its path and further lines.
@@ -91,10 +92,10 @@ fn duplicate_and_hidden_routes_are_reported() {
         (&[("/a", ""), ("/a", EXACT), ("/a/{x}", "")], "route \"r0\" is hidden"),
         (&[("/", ""), ("/", EXACT), ("/{x}", EXACT), ("/{x}/{y}", "")], "route \"r0\" is hidden"),
         (&[("/static", ""), ("/{owner}/{repo}", "")], "all paths below its own: /static/{repo}"),
-        (&[("/admin", OFFICE), ("/{lang}/docs", "")], "requests that it guards: /admin/docs"),
-        (&[("/{x}/keys", OFFICE), ("/docs/{page}", "host = 'a'")], "requests that it guards: /docs/keys"),
-        (&[("/", ADMIN_HOST), ("/api/v1", "host = '*.a.test'")], "requests that it guards: admin.a.test/api/v1"),
-        (&[("/a", ADMIN_HOST), ("/a/b", "")], "requests that it guards: admin.a.test/a/b"),
+        (&[("/admin", OFFICE), ("/{lang}/docs", BRANCH)], "requests that it guards: /admin/docs"),
+        (&[("/{x}/keys", OFFICE), ("/docs/{page}", "host = 'a'\nfrom = '::1'")], "requests that it guards: /docs/keys"),
+        (&[("/", ADMIN_HOST), ("/api/v1", "host = '*.a.test'\nfrom = '::1'")], "requests that it guards: admin.a.test/api/v1"),
+        (&[("/a", ADMIN_HOST), ("/a/b", BRANCH)], "requests that it guards: admin.a.test/a/b"),
     ] {
         assert_one_problem(routes, expected);
     }
@@ -106,10 +107,13 @@ fn duplicate_and_hidden_routes_are_reported() {
         &[("/", "host = '*.a.test'"), ("/", "host = 'b.a.test'"), ("/", "")],
         &[("/static", "host = 'a.test'"), ("/{x}/{y}", "host = '*.a.test'")],
         &[("/", ADMIN_HOST), ("/", ""), ("/a", "host = 'b.a.test'"), ("/b", "host = 'admin.a.test'"), ("/c", OFFICE)],
-        &[("/", ADMIN_HOST), ("/api", ""), ("/api", ADMIN_HOST)],
+        &[("/", ADMIN_HOST), ("/status", "")],
+        &[("/a", ADMIN_HOST), ("/a", "host = 'admin.a.test'\nexact = true"), ("/a/{x}", "")],
+        &[("/admin", OFFICE), ("/{lang}/docs", ""), ("/{x}/{y}", "")],
+        &[("/", ADMIN_HOST), ("/api", BRANCH), ("/api", ADMIN_HOST)],
         &[("/static", EXACT), ("/{x}/{y}", "")],
         &[("/admin", OFFICE), ("/{lang}", "")],
-        &[("/admin", OFFICE), ("/{lang}/docs", ""), ("/admin/docs", OFFICE)],
+        &[("/admin", OFFICE), ("/{lang}/docs", BRANCH), ("/admin/docs", OFFICE)],
     ] {
         assert_eq!(problems(routes), [""; 0], "{routes:?}");
     }
@@ -118,7 +122,7 @@ fn duplicate_and_hidden_routes_are_reported() {
 #[test]
 fn a_hidden_route_is_found_among_the_most_routes_that_all_cross() {
     let pair = |number| [format!("/a{number}"), format!("/{{x}}/b{number}")];
-    let mut routes = Vec::from_iter((0..4_999).flat_map(pair).map(|path| (path, "")));
+    let mut routes = Vec::from_iter((0..4_999).flat_map(pair).map(|path| (path, BRANCH)));
     routes.push(("/admin".into(), OFFICE));
     assert!(matches!(&problems(&routes)[..], [one] if one.contains("/admin/b")));
 }

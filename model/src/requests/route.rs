@@ -155,6 +155,12 @@ impl Route {
         !other.is_closed() && (self.is_closed() || !self.admits_all_clients_of(other))
     }
 
+    /// Returns true if this route refuses a client that `other` serves, and serves none that `other` refuses.
+    #[must_use]
+    pub fn has_stronger_guard_than(&self, other: &Self) -> bool {
+        self.is_stricter_than(other) && !other.is_stricter_than(self)
+    }
+
     /// Returns true if every request gets an error, as on a route that blocks a part of a site.
     #[must_use]
     pub fn is_closed(&self) -> bool {

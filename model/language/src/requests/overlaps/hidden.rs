@@ -91,7 +91,8 @@ impl<'r> Search<'r> {
         })?;
         loop {
             node = node.children.get(&None)?;
-            if let Some(longer) = self.find(node, |other| !other.is_exact && covers(other, route)) {
+            let takes = |other: &Route| covers(other, route) && !keeps_a_host(route, other);
+            if let Some(longer) = self.find(node, |other| !other.is_exact && takes(other)) {
                 let message = format!(
                     "route \"{}\" is hidden: \"{}\" takes its path, and \"{}\" the longer ones",
                     route.name, twin.name, longer.name
@@ -99,7 +100,7 @@ impl<'r> Search<'r> {
                 let advice = format!("remove it, or give \"{}\" `exact = true`", longer.name);
                 return Some(Diagnostic::new(message).suggest(advice));
             }
-            self.find(node, |other| covers(other, route))?;
+            self.find(node, takes)?;
         }
     }
 
@@ -147,9 +148,9 @@ impl<'r> Search<'r> {
     }
 
     /// Reports a route that takes guarded requests from this one, or all that are below its path. A route
-    /// for the paths that both match settles the matter.
+    /// for the paths that both match settles the matter. A route with a weaker guard takes nothing.
     fn loss_to(&mut self, other: &'r Route) -> Option<Diagnostic> {
-        let route = self.route;
+        let route = Some(self.route).filter(|route| !route.has_stronger_guard_than(other))?;
         let loss = if takes_all_below(other, route) {
             "all paths below its own"
         } else if route.is_stricter_than(other) && outranks(other, route) && meets(other, route) {
@@ -184,7 +185,7 @@ impl<'r> Search<'r> {
         )))
     }
 
-    /// Finds a route with a longer path and a wider `host` that leads around the guard of this one.
+    /// Finds a route with a longer path and a wider `host` whose own guard admits other clients than that of this one.
     fn opened(&mut self) -> Option<Diagnostic> {
         let route = Some(self.route).filter(|route| guards_a_host(route))?;
         let mut pending = vec![self.node(route.segments())?];
@@ -206,8 +207,9 @@ impl<'r> Search<'r> {
         route.hosts.iter().find_map(|host| {
             let other = self.find(node, |other| {
                 (other.hosts.is_empty() || other.hosts.iter().any(|wide| is_within(host, wide)))
-                    && other.service().is_some_and(|service| route.service().is_none_or(|own| own == service))
+                    && other.service().is_some_and(|service| route.service() == Some(service))
                     && route.is_stricter_than(other)
+                    && other.is_stricter_than(route)
                     && meets(other, route)
             })?;
             if self.find(node, |third| third.hosts.contains(host)).is_some() {
@@ -299,8 +301,14 @@ impl<'r> Search<'r> {
 }
 
 fn guards_a_host(route: &Route) -> bool {
-    let is_guarded = route.needs_credential() || !route.from.is_empty() || route.is_closed();
+    let is_guarded = route.needs_credential() || !route.from.is_empty();
     is_guarded && !route.hosts.is_empty() && !route.is_exact
+}
+
+/// Returns true if `route` keeps the requests for one of its hosts from a longer route, which does not name that host.
+fn keeps_a_host(route: &Route, longer: &Route) -> bool {
+    route.has_stronger_guard_than(longer)
+        && route.hosts.iter().any(|host| !longer.hosts.contains(host))
 }
 
 fn outranks(one: &Route, other: &Route) -> bool {
