@@ -108,6 +108,8 @@ gate:
   trustedProxies: []
   # Headers that pass only from these proxies, such as x-forwarded-user.
   trustedHeaders: []
+  # Proxies with these prefixes may ask /weir/authorize.
+  forwardAuth: []
   # These two bound the memory of connections, for example as 5000 and "128 MB". With 0 and "" the gate's defaults apply,
   # which allow 1.2 GB. Lower them if you set a limit of memory in `resources`.
   maxConnections: 0

@@ -70,8 +70,11 @@ redirect_port = {{ .Values.gate.redirectPort | default 443 | int }}
 listen       = "[::]:{{ .Values.gate.httpsPort }}"
 certificates = "/etc/weir/certificates"
 {{- end }}
-{{- if or .Values.gate.trustedProxies .Values.gate.maxConnections .Values.gate.maxBuffered }}
+{{- if or .Values.gate.trustedProxies .Values.gate.forwardAuth .Values.gate.maxConnections .Values.gate.maxBuffered }}
 [client]
+{{- end }}
+{{- with .Values.gate.forwardAuth }}
+forward_auth    = {{ toJson . }}
 {{- end }}
 {{- with .Values.gate.maxConnections }}
 max_connections = {{ int . }}

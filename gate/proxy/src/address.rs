@@ -12,6 +12,8 @@ pub(crate) struct Peer {
     pub(crate) text: HeaderValue,
     /// True if its headers may name the client.
     pub(crate) is_trusted: bool,
+    /// True if it may send subrequests.
+    pub(crate) may_send_subrequests: bool,
     /// True if it is the client, and packets from it carry its address.
     pub(crate) is_direct: bool,
     pub(crate) is_tls: bool,
@@ -26,8 +28,8 @@ pub(crate) fn to_header(address: IpAddr) -> HeaderValue {
     HeaderValue::try_from(address.to_string()).unwrap_or(HeaderValue::from_static("unknown"))
 }
 
-/// Returns the last address that is no trusted proxy: of `peer`, and before it those in the header
-/// `name`. The search ends at an unreadable entry, since no trusted proxy wrote those before it.
+/// Returns the last address in the header `name` that is no trusted proxy, or else `peer`, which has sent it and may
+/// name its client. The search ends at an unreadable entry, since no trusted proxy wrote those before it.
 pub(crate) fn client(
     peer: IpAddr,
     headers: &HeaderMap,
@@ -35,12 +37,13 @@ pub(crate) fn client(
     proxies: &[Prefix],
 ) -> IpAddr {
     let lines = headers.get_all(name).into_iter().rev();
-    let mut entries = lines.flat_map(|line| rsplit_unquoted(line.as_bytes(), b','));
+    let entries = lines.flat_map(|line| rsplit_unquoted(line.as_bytes(), b','));
     let mut client = peer;
-    while is_trusted(proxies, client)
-        && let Some(earlier) = entries.next().and_then(parse_entry)
-    {
+    for earlier in entries.map_while(parse_entry) {
         client = earlier.to_canonical();
+        if !is_trusted(proxies, client) {
+            break;
+        }
     }
     client
 }
@@ -93,7 +96,7 @@ mod tests {
         let proxies = ["198.51.100.0/24".parse().unwrap()];
         let name = HeaderName::from_static("x-forwarded-for");
         for (peer, lines, expected) in [
-            ("192.0.2.1", "203.0.113.9", "192.0.2.1"),
+            ("192.0.2.1", "192.0.2.99, 198.51.100.2", "192.0.2.99"),
             ("198.51.100.1", "203.0.113.9, 192.0.2.99", "192.0.2.99"),
             (
                 "198.51.100.1",

@@ -27,6 +27,8 @@ pub struct Settings {
     pub certificates: Option<PathBuf>,
     /// The peers that may name the client.
     pub trusted_proxies: Vec<Prefix>,
+    /// The peers that may send subrequests, and name the client in them.
+    pub forward_auth: Vec<Prefix>,
     /// The header in which they name it.
     pub client_header: HeaderName,
     /// The headers that pass from them, and from no other peer.
@@ -48,6 +50,7 @@ impl Default for Settings {
             redirect_port: None,
             certificates: None,
             trusted_proxies: Vec::new(),
+            forward_auth: Vec::new(),
             client_header: HeaderName::from_static("x-forwarded-for"),
             trusted_headers: Vec::new(),
             proxy_protocol: false,

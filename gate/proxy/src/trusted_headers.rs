@@ -14,7 +14,7 @@ use crate::settings::Settings;
 #[derive(Clone)]
 pub struct TrustedHeaders {
     names: Vec<HeaderName>,
-    /// False if the gate file has no `trusted_proxies`.
+    /// False if the gate file has neither `trusted_proxies` nor `forward_auth`.
     can_arrive: bool,
 }
 
@@ -23,7 +23,7 @@ impl TrustedHeaders {
     pub fn new(settings: &Settings) -> Self {
         Self {
             names: settings.trusted_headers.clone(),
-            can_arrive: !settings.trusted_proxies.is_empty(),
+            can_arrive: !settings.trusted_proxies.is_empty() || !settings.forward_auth.is_empty(),
         }
     }
 

@@ -42,6 +42,7 @@ pub(crate) struct Worker {
     shortages: Cell<u64>,
     budget_warning: Warning,
     pub(crate) proxy_protocol_warning: Warning,
+    pub(crate) subrequest_warning: Warning,
     /// The value of `Date`, if a response has needed it since the last sweep.
     date: RefCell<Option<HeaderValue>>,
     pub(crate) is_draining: Cell<bool>,
@@ -60,6 +61,7 @@ impl Worker {
             shortages: Cell::new(0),
             budget_warning: Warning::default(),
             proxy_protocol_warning: Warning::default(),
+            subrequest_warning: Warning::default(),
             date: RefCell::default(),
             is_draining: Cell::new(false),
             has_stopped: Cell::new(false),

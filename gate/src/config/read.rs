@@ -18,7 +18,8 @@ use super::settings::{
 };
 
 /// The keys that people look for in other tables, each with its own.
-const MISTAKEN_KEYS: [(&str, &str); 3] = [
+const MISTAKEN_KEYS: [(&str, &str); 4] = [
+    ("forward_auth", "[client]"),
     ("redirect_port", "[http]"),
     ("trusted_headers", "[client]"),
     ("max_buffered", "[client]"),
@@ -26,7 +27,7 @@ const MISTAKEN_KEYS: [(&str, &str); 3] = [
 
 /// Maximum number of addresses in one `listen`.
 const MAX_ADDRESSES: usize = 16;
-/// Maximum number of prefixes in `trusted_proxies`.
+/// Maximum number of prefixes in `trusted_proxies`, and in `forward_auth`.
 const MAX_TRUSTED_PROXIES: usize = 1_024;
 /// Maximum number of entries in `socket_directories`.
 const MAX_SOCKET_DIRECTORIES: usize = 64;
@@ -172,14 +173,12 @@ fn client(table: &mut Table<'_>, config: &mut Config) {
     let proxy = &mut config.proxy;
     let trusted = table.optional("trusted_proxies");
     if let Some(value) = &trusted {
-        proxy.trusted_proxies = list(value, MAX_TRUSTED_PROXIES, host::prefix);
-        let is_everything = |prefix: &Prefix| prefix.length() == 0;
-        if proxy.trusted_proxies.iter().any(is_everything) {
-            value.warning(
-                Diagnostic::new("every client is trusted, and can choose its address for limits")
-                    .suggest("list the prefixes of your proxies only"),
-            );
-        }
+        let danger = "every client is trusted, and can choose its address for limits";
+        proxy.trusted_proxies = proxies(value, danger);
+    }
+    if let Some(value) = table.optional("forward_auth") {
+        let danger = "every client can send subrequests, and so read the headers of routes and use up the limits of any address";
+        proxy.forward_auth = proxies(&value, danger);
     }
     set(&mut proxy.client_header, table, "header", |value| {
         value.parsed(header_name)
@@ -201,7 +200,8 @@ fn client(table: &mut Table<'_>, config: &mut Config) {
             Some(is_on)
         },
     );
-    proxy.trusted_headers = super::trusted_headers::read(table, proxy, trusted.is_some());
+    let has_proxies = trusted.is_some() || !proxy.forward_auth.is_empty();
+    proxy.trusted_headers = super::trusted_headers::read(table, proxy, has_proxies);
     set(
         &mut proxy.bounds.max_connections,
         table,
@@ -214,6 +214,15 @@ fn client(table: &mut Table<'_>, config: &mut Config) {
         "max_buffered",
         buffered_bytes,
     );
+}
+
+/// Reads the prefixes of proxies. It warns of a `danger` if one of them has all addresses.
+fn proxies(value: &Value<'_>, danger: &str) -> Vec<Prefix> {
+    let prefixes = list(value, MAX_TRUSTED_PROXIES, host::prefix);
+    if prefixes.iter().any(|prefix| prefix.length() == 0) {
+        value.warning(Diagnostic::new(danger).suggest("list the prefixes of your proxies only"));
+    }
+    prefixes
 }
 
 fn buffered_bytes(value: Value<'_>) -> Option<usize> {

@@ -9,7 +9,7 @@ use weir_proxy::Settings;
 const MAX_NAMES: usize = 32;
 
 /// Returns the listed headers. `proxy` has the other keys of the table, and `has_proxies` is true if
-/// `trusted_proxies` is among them.
+/// `trusted_proxies` or `forward_auth` is among them.
 pub(super) fn read(table: &mut Table<'_>, proxy: &Settings, has_proxies: bool) -> Vec<HeaderName> {
     let mut names = Vec::new();
     let Some(value) = table.optional("trusted_headers") else {

@@ -267,7 +267,8 @@ async fn start_parts(
         file.follow(gateway, parts.versions.clone());
     } else if plan.needs_document() {
         let state_dir = plan.config.state_dir.clone();
-        let trusted = plan.config.proxy.trusted_proxies.clone();
+        let proxy = &plan.config.proxy;
+        let trusted = [&proxy.trusted_proxies[..], &proxy.forward_auth].concat();
         tokio::spawn(endpoints::follow(
             node_socket.clone(),
             &state_dir,

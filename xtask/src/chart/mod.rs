@@ -186,6 +186,10 @@ const RENDERINGS: &[(&str, &[&str])] = &[
     ),
     ("gate.port=9602", &["containerPort: 9602"]),
     (
+        "gate.forwardAuth={192.0.2.2}",
+        &["[client]\n    forward_auth    = [\"192.0.2.2\"]"],
+    ),
+    (
         "gate.tlsSecret=tls,gate.redirect=true,gate.redirectPort=null",
         &["redirect      = true\n    redirect_port = 443\n    [https]"],
     ),

@@ -69,10 +69,7 @@ pub(super) fn load_balancer() {
             second
         );
         let (status, _) = get(second, "http://192.0.2.2/weir/authorize", &SUBREQUEST);
-        assert!(
-            matches!(status, 403 | 404),
-            "a client's subrequest got {status}"
-        );
+        assert_eq!(status, 404, "a client's subrequest");
         let (_, seen) = get(
             stranger,
             "http://192.0.2.11:8080/",

@@ -10,7 +10,7 @@ use weir_reference::rng::Rng;
 use weir_testkit::{Ran, http, program};
 
 use super::{
-    servers::{DJANGO, EXPRESS, TRUST_LOOPBACK},
+    servers::{DJANGO, EXPRESS, LOOPBACK_MAY_ASK, TRUST_LOOPBACK},
     spellings::{self, pick},
 };
 use crate::host::{GATE, REQUESTS, address, gate, serve};
@@ -100,7 +100,7 @@ pub(super) fn run(test: &Test) {
     };
     let mut passed = Vec::new();
     for version in [1, 2] {
-        let _gate = gate(&requests(version), &[TRUST_LOOPBACK]);
+        let _gate = gate(&requests(version), &[TRUST_LOOPBACK, LOOPBACK_MAY_ASK]);
         for site in sites() {
             site.check_usual_requests(&credential);
             let found = site.unguarded(&site.spellings(count, &mut rng));

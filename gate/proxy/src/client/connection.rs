@@ -95,11 +95,13 @@ fn identify(
         (_, true) => return Err(MISSING_HEADER),
         (_, false) => return Err(UNEXPECTED_HEADER),
     };
+    let may_send_subrequests = address::is_trusted(&settings.forward_auth, address);
     Ok(Peer {
         address,
         text: address::to_header(address),
         is_trusted: is_trusted(address),
-        is_direct: !is_trusted(from),
+        may_send_subrequests,
+        is_direct: !is_trusted(from) && !may_send_subrequests,
         is_tls,
     })
 }

@@ -1,6 +1,7 @@
 //! Forward authentication: another proxy asks whether it may forward a request.
 
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, Uri, request::Parts};
+use tracing::warn;
 use weir_admission::Reason;
 use weir_fields::{is_alike, overriding_methods, with_dashes};
 use weir_model::requests::{Handler, HeaderPart, Route};
@@ -35,7 +36,7 @@ const CREDENTIAL_WORDS: [&str; 10] = [
 const MAX_LABEL_CHARACTERS: usize = 15;
 
 /// Decides about the request that a subrequest describes. The response has the headers that the route
-/// sets, except secrets: a trusted proxy may also relay a client's own subrequest.
+/// sets, except secrets: the proxy may also relay a client's own subrequest.
 pub(super) async fn decide(
     exchange: &mut Exchange,
     head: &mut Parts,
@@ -87,6 +88,20 @@ pub(super) async fn decide(
     };
     exchange.is_permission = true;
     Ok(decision::own(StatusCode::OK, headers))
+}
+
+/// Logs the key that a peer lacks, whose subrequest gets 404.
+#[cold]
+pub(super) fn warn_of_unlisted(exchange: &Exchange) {
+    let client = &exchange.client;
+    if client.worker.subrequest_warning.claim(exchange.begun) {
+        let peer = client.peer.address;
+        let length = if peer.is_ipv4() { 32 } else { 128 };
+        warn!(
+            "{peer} may not ask {PATH}, and gets 404; if it is your proxy for forward authentication, and relays no client's \
+             request for this path, add `forward_auth = [\"{peer}/{length}\"]` to [client] of the gate file"
+        );
+    }
 }
 
 /// Gives a subrequest the method and the target that it describes. Returns the host, and that target as it was sent.

@@ -20,7 +20,7 @@ use super::{
     respond,
     state::{Client, Exchange},
 };
-use crate::{body::Inbound, figures::Disposition, headers::X_FORWARDED_FOR, watch::Watch};
+use crate::{body::Inbound, figures::Disposition, watch::Watch};
 
 /// The most that is read of a refused body, to keep its connection. With more, it is closed.
 const MAX_DISCARDED_BYTES: u64 = 64 << 10;
@@ -76,13 +76,7 @@ pub(crate) fn handle(
     watch
         .has_waiting_upload
         .set(body.as_ref().is_some_and(Inbound::may_be_long));
-    let client_header = is_question.then_some(&X_FORWARDED_FOR);
-    let exchange = Some(Box::new(Exchange::begin(
-        client,
-        watch,
-        &head,
-        client_header,
-    )));
+    let exchange = Some(Box::new(Exchange::begin(client, watch, &head, is_question)));
     let mut arrived = Arrived { exchange, head };
     Box::pin(async move {
         let (mut exchange, head) = arrived.start();

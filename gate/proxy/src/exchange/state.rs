@@ -9,7 +9,7 @@ use std::{
 };
 
 use http::{
-    HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri,
+    HeaderMap, HeaderValue, Method, StatusCode, Uri,
     header::{CONNECTION, ORIGIN},
     request::Parts,
 };
@@ -109,18 +109,22 @@ pub(super) struct Exchange {
 }
 
 impl Exchange {
-    /// Begins a request. A trusted proxy names its client in `client_header`, if that is given.
+    /// Begins a request. A subrequest names its client in `X-Forwarded-For`, whatever header the gate file has.
     pub(super) fn begin(
         client: Rc<Client>,
         watch: Rc<Watch>,
         head: &Parts,
-        client_header: Option<&HeaderName>,
+        is_subrequest: bool,
     ) -> Self {
         watch.enter(Phase::Deciding);
         let (shared, peer) = (&client.worker.shared, &client.peer);
-        let trusted = peer.is_trusted.then_some(&head.headers);
+        let is_trusted = peer.is_trusted || is_subrequest && peer.may_send_subrequests;
+        let trusted = is_trusted.then_some(&head.headers);
         let address = trusted.map_or(peer.address, |headers| {
-            let name = client_header.unwrap_or(&shared.settings.client_header);
+            let name = match is_subrequest {
+                true => &headers::X_FORWARDED_FOR,
+                false => &shared.settings.client_header,
+            };
             address::client(
                 peer.address,
                 headers,

@@ -56,7 +56,7 @@ pub(crate) fn report_unfinished(client: Rc<Client>, watch: Rc<Watch>) {
 
 fn begin(client: Rc<Client>, watch: Rc<Watch>) -> Exchange {
     let (head, ()) = Request::new(()).into_parts();
-    let mut exchange = Exchange::begin(client, watch, &head, None);
+    let mut exchange = Exchange::begin(client, watch, &head, false);
     // Readers of the log rely on these fields.
     for field in ["method", "host", "path"] {
         exchange.log(field, "");

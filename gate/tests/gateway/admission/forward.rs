@@ -38,7 +38,7 @@ impl Site {
         ];
         let gate = Gate::new(&backend.requests(&more.concat()));
         let gate = gate
-            .set("client.trusted_proxies", r#"["127.0.0.1/32"]"#)
+            .set("client.forward_auth", r#"["127.0.0.1/32"]"#)
             .start()
             .await;
         Self {
@@ -142,7 +142,7 @@ async fn caddy_asks_the_gate() {
     let (host, port, settings) = (
         site.proxy.ip(),
         site.proxy.port(),
-        site.settings("forward_auth"),
+        site.settings("copy_headers"),
     );
     let file = format!("{{\nadmin off\n}}\nhttp://:{port} {{\nbind {host}\n{settings}}}\n");
     site.gate.write("Caddyfile", &file);
@@ -168,7 +168,7 @@ async fn nginx_asks_the_gate() {
 }
 
 #[tokio::test]
-async fn only_trusted_proxies_may_ask() {
+async fn only_listed_proxies_may_ask() {
     let site = Site::start().await;
     let headers = [
         ("x-forwarded-method", "GET"),
@@ -193,11 +193,39 @@ async fn only_trusted_proxies_may_ask() {
 }
 
 #[tokio::test]
+async fn each_list_of_proxies_grants_only_its_own_right() {
+    let backend = Backend::echo().await;
+    let gate = Gate::new(&backend.requests("from = '192.0.2.7'"))
+        .set("client.trusted_proxies", "['127.0.0.1/32']")
+        .set("client.forward_auth", "['127.0.0.9/32']")
+        .start()
+        .await;
+    let headers = [
+        ("x-forwarded-method", "GET"),
+        ("x-forwarded-host", "gate.test"),
+        ("x-forwarded-uri", "/"),
+        ("x-forwarded-for", "192.0.2.7"),
+    ];
+    for (peer, target, status) in [
+        (1, "/", 200),
+        (1, "/weir/authorize", 404),
+        (9, "/", 403),
+        (9, "/weir/authorize", 200),
+    ] {
+        let mut proxy = Client::from([127, 0, 0, peer].into(), gate.http).await;
+        let reply = proxy.send(get(target, &headers)).await;
+        assert_eq!(reply.status, status, "{peer} {target}");
+    }
+    gate.logs("add `forward_auth = [").await;
+    assert!(gate.log().contains("127.0.0.1/32"));
+}
+
+#[tokio::test]
 async fn answers_have_no_secrets_and_permit_nothing_ambiguous() {
     let set = "request_headers.set = { authorization = 'Bearer a', x-api-key = 'a{plan}', \
                x-origin = '0123456789abcdef', x-route = 'all', x-auth = '{auth}/{customer}' }";
     let gate = Gate::new(&Backend::echo().await.requests(set));
-    let gate = gate.set("client.trusted_proxies", "['127.0.0.1/32']");
+    let gate = gate.set("client.forward_auth", "['127.0.0.1/32']");
     let gate = gate.start().await;
     let ask = async |target, header| {
         let headers = [

@@ -30,6 +30,7 @@ impl Site {
         let log = gate.directory().join("access.log");
         let gate = gate
             .set("client.trusted_proxies", "['127.0.0.0/8']")
+            .set("client.forward_auth", "['127.0.0.0/8']")
             .set_text("log.access", log.display());
         Self {
             gate: change(gate).start().await,

@@ -106,6 +106,7 @@ async fn requests_count_by_their_outcome_also_beyond_all_limits() {
     );
     let gate = gate
         .set("client.trusted_proxies", "['127.0.0.0/8']")
+        .set("client.forward_auth", "['127.0.0.0/8']")
         .start()
         .await;
     let described = [

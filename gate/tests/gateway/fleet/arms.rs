@@ -495,6 +495,7 @@ impl Lab {
                 gate.directory().to_owned(),
             );
             gate.set("client.trusted_proxies", "['127.0.0.0/8']")
+                .set("client.forward_auth", "['127.0.0.0/8']")
                 .set_text("timeouts.check_interval", "100ms")
                 .set_text("log.access", directory.join("access.log").display())
                 .set_text(

@@ -36,6 +36,7 @@ async fn banned_clients_get_403_until_the_end_also_without_the_node() {
     let behind_proxy = |gate: Gate| {
         let log = gate.directory().join("access.log");
         gate.set("client.trusted_proxies", r#"["127.0.0.1/32"]"#)
+            .set("client.forward_auth", r#"["127.0.0.1/32"]"#)
             .set_text("log.access", log.display())
     };
     let mut fleet = EchoFleet::<1>::start("", behind_proxy).await;

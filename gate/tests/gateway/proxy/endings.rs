@@ -26,7 +26,9 @@ const SEEDS: u8 = 96;
 
 async fn start(endpoints: &[String], more: &str) -> Gate {
     let gate = logging_gate(2, endpoints, more);
-    let gate = gate.set_text("client.trusted_proxies", "127.0.0.0/8");
+    let gate = gate
+        .set_text("client.trusted_proxies", "127.0.0.0/8")
+        .set_text("client.forward_auth", "127.0.0.0/8");
     gate.start().await
 }
 

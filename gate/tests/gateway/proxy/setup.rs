@@ -61,6 +61,7 @@ pub(super) fn inspected_gate(requests: &str) -> Gate {
     let gate = Gate::new(requests);
     let directory = gate.directory().to_owned();
     gate.set_text("client.trusted_proxies", "127.0.0.0/8")
+        .set_text("client.forward_auth", "127.0.0.0/8")
         .set_text("log.access", directory.join("access.log").display())
         .with("XDG_RUNTIME_DIR", directory.display())
 }

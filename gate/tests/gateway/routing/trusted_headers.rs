@@ -22,6 +22,7 @@ async fn site(version: u8, listed: &[&str], more: &str) -> (Backend, Gate) {
         .replace("version = 1", &format!("version = {version}"));
     let gate = Gate::new(&file)
         .set("client.trusted_proxies", "['127.0.0.1/32']")
+        .set("client.forward_auth", "['127.0.0.1/32']")
         .set("client.trusted_headers", format!("{listed:?}"));
     (backend, gate.start().await)
 }

@@ -66,8 +66,11 @@ pub(super) async fn decide(
     let host =
         head::check(head).inspect_err(|_| exchange.log_target(&head.method, "", &head.uri))?;
     let is_subrequest = head.uri.path() == authorize::PATH;
-    if is_subrequest && exchange.client.peer.is_trusted {
-        return Box::pin(authorize::decide(exchange, head)).await;
+    if is_subrequest {
+        if exchange.client.peer.may_send_subrequests {
+            return Box::pin(authorize::decide(exchange, head)).await;
+        }
+        authorize::warn_of_unlisted(exchange);
     }
     let host_text = host.to_str().unwrap_or_default();
     exchange.log_target(&head.method, host_text, &head.uri);
