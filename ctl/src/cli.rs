@@ -26,7 +26,7 @@ pub(crate) use self::{
     experiment::{ExperimentCommand, Experiments, Plan, Rollout},
     help::{GROUPS, parse},
     import::Import,
-    key::{AddKey, KeyCommand, Keys},
+    key::{AddKey, ImportKeys, KeyCommand, Keys},
     questions::{Explain, Explained, LimitsCommand, is_method},
     register::RegisterArguments,
     tail::Tail,

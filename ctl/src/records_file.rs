@@ -1,4 +1,5 @@
-//! The API keys and the overrides of `weir gate`: files beside the requests file, with one JSON object a line.
+//! The API keys and the overrides of `weir gate`: files beside the requests file, with one JSON object a line. A
+//! third file has the ids of revoked keys.
 
 use std::{
     fs::{self, File},
@@ -12,7 +13,7 @@ use weir_language::{
     FileKind, json_lines,
     requests::{self, Scope},
 };
-use weir_model::requests::{ApiKey, Override, Requests};
+use weir_model::requests::{ApiKey, Override, Requests, RevokedKeys};
 use weir_system::durable;
 
 use crate::source::Source;
@@ -27,6 +28,24 @@ pub(crate) struct RecordsFile<T> {
 impl RecordsFile<ApiKey> {
     pub(crate) fn of_keys(requests: &Path) -> anyhow::Result<Self> {
         Self::beside(requests, FileKind::Keys, "keys")
+    }
+
+    /// Returns the keys that were revoked last.
+    pub(crate) fn revoked(&self) -> anyhow::Result<RevokedKeys> {
+        let path = self.revoked_path();
+        RevokedKeys::from_lines(&self.text_of(&path)?).with_context(|| path.display().to_string())
+    }
+
+    /// Remembers keys as revoked. Call it within [`Self::change`], which holds the lock.
+    pub(crate) fn add_revoked(&self, keys: &[ApiKey]) -> anyhow::Result<()> {
+        let new = RevokedKeys::of_ids(keys.iter().map(ApiKey::id));
+        let path = self.revoked_path();
+        self.write(&path, &self.revoked()?.followed_by(&new).to_lines())
+            .with_context(|| format!("cannot write {}", path.display()))
+    }
+
+    fn revoked_path(&self) -> PathBuf {
+        self.requests.with_extension("revoked")
     }
 }
 
@@ -60,11 +79,16 @@ impl<T: json_lines::Record> RecordsFile<T> {
     }
 
     pub(crate) fn read(&self) -> anyhow::Result<Vec<T>> {
-        if self.records.try_exists().is_ok_and(|exists| !exists) {
-            return Ok(Vec::new());
-        }
-        let text = Source::File(self.records.clone()).read(self.kind.max_bytes())?;
+        let text = self.text_of(&self.records)?;
         json_lines::parse(&text).with_context(|| self.records.display().to_string())
+    }
+
+    /// Returns the content of a file, which is empty if that is missing.
+    fn text_of(&self, path: &Path) -> anyhow::Result<String> {
+        if path.try_exists().is_ok_and(|exists| !exists) {
+            return Ok(String::new());
+        }
+        Ok(Source::File(path.to_owned()).read(self.kind.max_bytes())?)
     }
 
     pub(crate) fn requests(&self) -> anyhow::Result<Requests> {
@@ -98,21 +122,21 @@ impl<T: json_lines::Record> RecordsFile<T> {
         let mut records = self.read()?;
         let (result, is_changed) = change(&mut records)?;
         if is_changed {
-            self.write(&records).with_context(cannot_write)?;
+            self.write(&self.records, &json_lines::format(&records))
+                .with_context(cannot_write)?;
         }
         Ok(result)
     }
 
     /// Replaces the file at once. It keeps its owner and mode; a new one gets those of the requests file,
     /// which the gate can read.
-    fn write(&self, records: &[T]) -> std::io::Result<()> {
+    fn write(&self, path: &Path, text: &str) -> std::io::Result<()> {
         let model = fs::metadata(&self.records).or_else(|_| fs::metadata(&self.requests))?;
-        let text = json_lines::format(records);
         // No gate would read a larger file.
         if text.len() as u64 > self.kind.max_bytes() {
             return Err(std::io::ErrorKind::FileTooLarge.into());
         }
-        durable::replace_with(&self.records, text.as_bytes(), |file| {
+        durable::replace_with(path, text.as_bytes(), |file| {
             // Only root may give a file away.
             let _ = fchown(file, Some(model.uid()), Some(model.gid()));
             file.set_permissions(model.permissions())

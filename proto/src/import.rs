@@ -88,6 +88,7 @@ impl From<ImportReport> for v1::ImportReply {
             added: report.added,
             replaced: report.replaced,
             unchanged: report.unchanged,
+            skipped: report.skipped,
             wrong: report.wrong,
             problems: report.problems.into_iter().map(problem).collect(),
             warnings: report.warnings,

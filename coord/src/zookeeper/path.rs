@@ -32,6 +32,8 @@ pub(super) const POLICY_TRIAL: &str = "/policy/current/trial";
 pub(super) const POLICY_SKIPPED: &str = "/policy/skipped";
 /// The versions of the `requests` document. The directory's own data names the one in force.
 pub(super) const REQUESTS: &str = "/requests";
+/// The ids of the API keys that were revoked last, as its own data. Created with the first one.
+pub(super) const REVOKED_KEYS: &str = "/revoked-keys";
 pub(super) const ROSTER: &str = "/roster";
 pub(super) const TERM: &str = "/term";
 /// The state of the fleet in a world. Created by the first regions file.

@@ -28,8 +28,9 @@ pub(crate) enum KeyCommand {
     /// Store the keys that customers have already, from CSV or JSON lines.
     #[command(after_help = "Example: weir key import keys.csv --dry-run\n\n\
                       The columns are auth, customer and key, and optionally plan, scopes and expires.\n\
-                      A file with a wrong row changes nothing. The same command finishes an interrupted import.")]
-    Import(Import),
+                      A file with a wrong row changes nothing. The same command finishes an interrupted import.\n\
+                      Keys that were revoked are skipped; the last 100,000 are remembered.")]
+    Import(ImportKeys),
     /// List the API keys with their ids.
     #[command(after_help = "Example: weir key list --json | jq '.keys[].customer'")]
     List,
@@ -68,6 +69,15 @@ pub(crate) struct AddKey {
     /// The time after which the key gets 401, in s, min, h or day, such as 90day.
     #[arg(long, value_name = "DURATION", value_parser = lifetime)]
     pub(crate) expires: Option<Duration>,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct ImportKeys {
+    #[command(flatten)]
+    pub(crate) import: Import,
+    /// Also store the keys that were revoked, so that they work again.
+    #[arg(long)]
+    pub(crate) revive: bool,
 }
 
 pub(super) fn lifetime(text: &str) -> Result<Duration, String> {

@@ -64,6 +64,8 @@ pub(super) fn run<T>(
             "added": reply.added,
             "replaced": reply.replaced,
             "unchanged": reply.unchanged,
+            "skipped": reply.skipped.len(),
+            "skipped_lines": reply.skipped,
             "warnings": reply.warnings,
         })
     })
@@ -87,14 +89,21 @@ fn print_summary(arguments: &Import, noun: &str, reply: &v1::ImportReply) -> any
     if reply.unchanged > 0 {
         write!(text, "; {} unchanged", grouped(reply.unchanged.into()))?;
     }
+    if !reply.skipped.is_empty() {
+        write!(text, "; {} skipped", grouped(reply.skipped.len() as u64))?;
+    }
     println!("{text}");
     Ok(())
 }
 
 /// Adds the findings about the file to the store's reply. All positions are then lines.
 fn merged(of_file: v1::ImportReply, mut reply: v1::ImportReply, lines: &[u32]) -> v1::ImportReply {
-    for problem in &mut reply.problems {
-        problem.position = lines.get(problem.position as usize).copied().unwrap_or(0);
+    let of_problems = reply
+        .problems
+        .iter_mut()
+        .map(|problem| &mut problem.position);
+    for position in of_problems.chain(&mut reply.skipped) {
+        *position = lines.get(*position as usize).copied().unwrap_or(0);
     }
     reply.wrong += of_file.wrong;
     reply.problems.extend(of_file.problems);

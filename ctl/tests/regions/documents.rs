@@ -259,6 +259,11 @@ fn a_source_that_has_lost_data_empties_no_other_region() {
     let backup = world.path("backup").display().to_string();
     world.weir("us", &["backup", &backup]).text();
     run(&world, "us", "key revoke partners acme").text();
+    let has_id = |region: &str| world.znodes(region).read("/revoked-keys").is_some();
+    wait_until(
+        "a region that could become the source remembers the key",
+        || has_id("eu"),
+    );
     let kept = records(&world, "us");
 
     // The source notices the first loss itself. After the second, only the other regions have the last editions.

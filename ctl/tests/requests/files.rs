@@ -113,6 +113,22 @@ fn a_file_of_keys_has_only_hashes_and_loses_none() {
 }
 
 #[test]
+fn a_damaged_list_of_revoked_keys_stops_an_import_but_no_revocation() {
+    let directory = with_edge(EDGE);
+    let key = |words: &str| weir_in(directory.path(), &format!("key {words} --file edge.toml"));
+    fs::write(
+        directory.path().join("rows"),
+        "auth,customer,key\npartners,acme,a-key",
+    )
+    .unwrap();
+    key("import rows").text();
+    fs::write(directory.path().join("edge.revoked"), "damaged").unwrap();
+    key("revoke partners acme").expect(0, &["revoked key", "could bring these keys back"]);
+    key("import rows").fails_with("edge.revoked: line 1 is not the id of a key");
+    assert!(key("list").text().starts_with("no API keys"));
+}
+
+#[test]
 fn a_gate_without_a_node_follows_its_keys_and_its_log_can_be_replayed() {
     let text = document(service(), "first");
     let gate = gate_alone(&text);

@@ -99,6 +99,20 @@ fn import_keys(gate: &Gate, run: impl Fn(&str, &str) -> Ran) {
     let other = json!({ "auth": "partners", "customer": "acme", "key": key });
     run("key import -", &other.to_string()).fails_with("stored already, and differs in `plan`");
     assert_eq!(run("key list --json", "").json(), stored);
+
+    let revoked = run("key revoke partners trial --json", "").json();
+    let id = revoked["revoked"][0]["id"].as_str().unwrap();
+    let named = format!("line 11 is skipped, since its key {id} was revoked; --revive");
+    run("key import -", &good).expect(0, &["imported 0 API keys; 7 unchanged; 1 skipped", &named]);
+    gate.answers("/closed", "key-of-trial", "401");
+    let skipped = run("key import - --dry-run --json", &good).json();
+    assert_eq!(
+        json!([skipped["skipped"], skipped["skipped_lines"]]),
+        json!([1, [11]])
+    );
+    run("key import - --revive", &good).expect(0, &["imported 1 API key; 7 unchanged\n"]);
+    gate.answers("/closed", "key-of-trial", "200 plan:");
+    run("key import -", &good).expect(0, &["imported 0 API keys; 8 unchanged\n"]);
 }
 
 /// Imports overrides for the customers of [`import_keys`].
@@ -262,4 +276,44 @@ fn an_export_of_a_database_activates_only_its_live_keys() {
     let stored = ask(&gate, "key list --json --file edge.toml").json();
     let scopes = [1, 2, 3, 4].map(|position| &stored["keys"][position]["scopes"]);
     assert_eq!(json!(scopes), json!([[], ["read", "write"], ["read"], []]));
+}
+
+#[test]
+fn revoked_keys_outlast_a_loss_of_zookeeper_and_are_in_backups() {
+    let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
+    let mut node = lone_node(&zookeeper, "");
+    let znodes = Znodes::connect(&zookeeper.connect_string());
+    let keys = numbered_keys(0..3);
+    let import =
+        |node: &Node| with_file(node, "key import - --json", &keys).json()["skipped_lines"].take();
+    with_file(&node, "apply -", &file()).text();
+    assert_eq!(import(&node), json!([]));
+    weir(&node, "key revoke partners c0").text();
+    let backup = node.path("backup").display().to_string();
+    weir(&node, &format!("backup {backup}")).text();
+    let (copy, stored) = (
+        node.path("state/revoked-keys"),
+        znodes.read("/revoked-keys"),
+    );
+    weir_testkit::wait_until("the node has saved the id", || {
+        fs::read(&copy).ok() == stored
+    });
+
+    node.kill();
+    znodes.delete(&["/revoked-keys"]);
+    node.restart();
+    weir_testkit::wait_until("the node has stored it again", || {
+        znodes.read("/revoked-keys") == stored
+    });
+
+    node.kill();
+    znodes.delete(&["/revoked-keys"]);
+    fs::remove_file(&copy).unwrap();
+    node.restart();
+    node.wait_until_ready();
+    with_file(&node, "key import -", &numbered_keys(3..4)).text();
+    weir(&node, "key revoke partners c3").text();
+    weir(&node, &format!("restore {backup}")).text();
+    let all = with_file(&node, "key import - --json", &numbered_keys(0..4)).json();
+    assert_eq!(all["skipped_lines"], json!([2, 5]));
 }

@@ -32,6 +32,7 @@ mod requests_overrides;
 mod requests_routes;
 mod requests_services;
 mod requests_versions;
+mod revoked_keys;
 mod schemas;
 mod splits;
 mod worldwide_limits;

@@ -35,6 +35,8 @@ pub struct ImportReport {
     pub replaced: u32,
     /// The number of entries that are stored already, are repeated, or have ended.
     pub unchanged: u32,
+    /// The positions of the keys that are left out, since they were revoked.
+    pub skipped: Vec<u32>,
     /// The number of wrong entries.
     pub wrong: u32,
     /// The position and the cause of the first [`Self::MAX_PROBLEMS`] wrong entries.

@@ -21,7 +21,7 @@ pub const MAX_KEYS: usize = 100_000;
 /// Maximum length of a customer's name, a plan or a scope.
 pub const MAX_NAME_BYTES: usize = 128;
 /// Number of leading bytes of the hash that identify a key for operators.
-const ID_BYTES: usize = 6;
+pub(super) const ID_BYTES: usize = 6;
 /// The text between the name of the `[[auth]]` and the end of a key.
 const UNTIL: &str = " until ";
 
@@ -260,7 +260,7 @@ impl ApiKey {
     }
 }
 
-fn hex(bytes: &[u8]) -> String {
+pub(super) fn hex(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(2 * bytes.len());
     for byte in bytes {
         for digit in [byte >> 4, byte & 0xf] {
@@ -270,7 +270,7 @@ fn hex(bytes: &[u8]) -> String {
     text
 }
 
-fn unhex<const N: usize>(text: &str) -> Option<[u8; N]> {
+pub(super) fn unhex<const N: usize>(text: &str) -> Option<[u8; N]> {
     let mut bytes = [0; N];
     for (at, byte) in bytes.iter_mut().enumerate() {
         *byte = u8::from_str_radix(text.get(2 * at..2 * at + 2)?, 16).ok()?;

@@ -15,6 +15,7 @@ mod limit;
 mod override_record;
 mod override_request;
 mod overrides;
+mod revoked;
 mod route;
 mod service;
 mod version;
@@ -33,6 +34,7 @@ pub use limit::{
 };
 pub use override_request::{RequestedOverride, RequestedRemoval, RequestedSetting};
 pub use overrides::{Fit, Misfit, Numbers, Override, Setting, Terms};
+pub use revoked::{MAX_REVOKED_KEYS, NotAnId, RevokedKeys};
 pub use route::{
     Cors, ErrorPage, FixedResponse, Handler, HeaderChanges, HeaderPart, LimitHeaders, Priority,
     Route,

@@ -15,11 +15,14 @@ use weir_language::{
 };
 use weir_model::{
     experiment::Record,
-    requests::{Override, Requests, Service},
+    requests::{Override, Requests, RevokedKeys, Service},
     world::Portion,
 };
 
-use super::saved::{Saved, SavedFile};
+use super::{
+    revoked,
+    saved::{Saved, SavedFile},
+};
 use crate::{editions::Editions, world::World};
 
 /// Time between two attempts to read the record of the world. A new document with worldwide limits waits meanwhile.
@@ -69,6 +72,7 @@ pub struct LocalCopy {
     /// True if it could not read the text in force.
     is_unreadable: watch::Receiver<bool>,
     pub(super) keys: Latest<KeySet>,
+    pub(super) revoked_keys: watch::Receiver<RevokedKeys>,
     table: Table<Override>,
     pub(super) overrides: watch::Receiver<Snapshot<Override>>,
     experiments: RecordsWatch,
@@ -106,6 +110,7 @@ impl LocalCopy {
             trials: trials.clone(),
             document,
             keys,
+            revoked_keys: revoked::follow(store.clone(), state_dir),
             overrides: table.copy(),
             table,
             experiments,

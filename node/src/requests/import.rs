@@ -7,7 +7,7 @@ use tonic::{Status, Streaming};
 use tracing::info;
 use weir_coord::zookeeper::table::Change;
 use weir_language::requests::Catalog;
-use weir_model::requests::{ApiKey, ImportReport};
+use weir_model::requests::{ApiKey, ImportReport, RevokedKeys};
 use weir_proto::{admin::v1, import::Assembly};
 use weir_system::{in_background, unix_ms};
 
@@ -45,11 +45,19 @@ impl LocalCopy {
         let is_dry_run = request.dry_run;
         let author = request.author.clone().map(|author| author.name);
         let (document, stored) = tokio::try_join!(self.in_force(), self.stored_keys())?;
+        // The list is read after the keys, so it has each key that was deleted before.
+        let revoked = self.store.revoked_keys().await.map_err(status)?;
+        let known = self.revoked_keys.borrow().clone();
         let before = stored.clone();
         let (new, report) = in_background(move || {
+            let revoked = match request.revive {
+                true => RevokedKeys::default(),
+                // ZooKeeper may have lost ids that this host has yet to store again.
+                false => known.followed_by(&revoked),
+            };
             let entries = request.into_keys().map_err(invalid)?;
             let (new, report) = Catalog::new(&document.requests)
-                .import_keys(entries, before.all())
+                .import_keys(entries, before.all(), &revoked)
                 .map_err(invalid)?;
             before.check_room(&new).map_err(invalid)?;
             Ok::<_, Status>((new, report))

@@ -6,7 +6,7 @@ use weir_coord_core::trial::Trial;
 use weir_model::{
     PolicyVersion,
     experiment::Record,
-    requests::{ApiKey, Override},
+    requests::{ApiKey, Override, RevokedKeys},
 };
 use weir_proto::{admin::v1::Znode, partitions::decode_table};
 
@@ -39,6 +39,7 @@ pub struct Contents {
     /// The records of API keys by id.
     pub(super) keys: BTreeMap<String, Vec<u8>>,
     pub(super) keys_age: Age,
+    pub(super) revoked_keys: RevokedKeys,
     pub(super) experiments: Vec<Record>,
     pub(super) experiments_age: Age,
     /// The results of experiments by name.
@@ -172,6 +173,7 @@ impl Contents {
                 let record = parse::<ApiKey>(data).map_or_else(|_| data.clone(), |key| json(&key));
                 self.keys.insert(name.to_owned(), record);
             }
+            (path::REVOKED_KEYS, _) => self.revoked_keys = RevokedKeys::from_bytes(data),
             (path::EXPERIMENTS, _) => {
                 let all = Experiments::parse(data).ok()?;
                 self.experiments_age = Age {

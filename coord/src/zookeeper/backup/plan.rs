@@ -8,7 +8,7 @@ use weir_model::{
     PolicyVersion,
     experiment::{LEVEL, Phase, Record, ResultPart},
     names::join_names,
-    requests::{MAX_KEYS, Override},
+    requests::{MAX_KEYS, Override, RevokedKeys},
 };
 
 use super::{
@@ -111,6 +111,8 @@ pub struct Plan {
     /// The time of the backup's keys, if they are newer than the fleet's. A host that returns with still newer keys
     /// then prevails.
     pub(super) keys_recovered_from_ms: Option<i64>,
+    /// The revoked keys that the backup remembers. They join those of the fleet, which changes no key.
+    pub(super) revoked_keys: RevokedKeys,
     pub(super) experiments: Option<ExperimentsPlan>,
     /// The fence above which later ones have to be.
     pub(super) highest_fence: u64,
@@ -189,6 +191,7 @@ impl Plan {
         };
         let mut plan = Self {
             highest_fence: backup.highest_fence,
+            revoked_keys: backup.revoked_keys.clone(),
             ..Self::default()
         };
         let limits = Document {

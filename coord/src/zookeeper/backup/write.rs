@@ -62,6 +62,7 @@ impl RequestsStore {
         author: Option<Author>,
     ) -> Result<(), PolicyError> {
         self.next_fence(plan.highest_fence).await?;
+        self.add_earlier_revocations(plan.revoked_keys).await?;
         if !plan.keys.is_empty() {
             let latest = self.keys(known).await?;
             let is_unchanged = latest.revision().changed_at_ms() == plan.keys_found_ms;

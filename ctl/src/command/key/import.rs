@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use weir_language::quantity;
+use weir_model::requests::{ApiKey, ImportReport};
 use weir_proto::admin::v1;
 use weir_system::unix_time;
 
@@ -13,7 +14,7 @@ use super::{
 };
 use crate::{
     author::author,
-    cli::{Cli, Import},
+    cli::{Cli, ImportKeys},
     command::import,
     sheet::{Columns, Row, Sheet},
 };
@@ -36,7 +37,15 @@ const COLUMNS: Columns = Columns {
     )],
 };
 
-pub(super) fn run(cli: &Cli, store: &Store<'_>, arguments: &Import) -> anyhow::Result<ExitCode> {
+pub(super) fn run(
+    cli: &Cli,
+    store: &Store<'_>,
+    arguments: &ImportKeys,
+) -> anyhow::Result<ExitCode> {
+    let ImportKeys {
+        import: arguments,
+        revive,
+    } = arguments;
     let now_seconds = unix_time().as_secs();
     let mut short = 0;
     let mut sheet = Sheet::read(&arguments.source, &COLUMNS, |row| {
@@ -57,6 +66,8 @@ pub(super) fn run(cli: &Cli, store: &Store<'_>, arguments: &Import) -> anyhow::R
             "keys that have expired already, and get 401: {expired}"
         ));
     }
+    let ids = sheet.entries.iter().map(id_of);
+    let rows = Vec::from_iter(sheet.lines.iter().copied().zip(ids));
     import::run(
         cli,
         arguments,
@@ -64,14 +75,42 @@ pub(super) fn run(cli: &Cli, store: &Store<'_>, arguments: &Import) -> anyhow::R
         store.subject(),
         sheet,
         |keys, dry_run| {
-            store.import(v1::ImportRequest {
+            let mut reply = store.import(v1::ImportRequest {
                 keys,
                 dry_run,
+                revive: *revive,
                 author: author(),
                 ..v1::ImportRequest::default()
-            })
+            })?;
+            reply
+                .warnings
+                .extend(warn_of_skipped(&reply.skipped, &rows));
+            Ok(reply)
         },
     )
+}
+
+fn id_of(entry: &v1::ImportedKey) -> String {
+    let hash = entry.key.as_ref().and_then(|key| key.hash.as_array());
+    hash.map(ApiKey::id_of).unwrap_or_default()
+}
+
+/// Names the first rows at the `skipped` positions. `rows` has the line and the id of each entry.
+fn warn_of_skipped(skipped: &[u32], rows: &[(u32, String)]) -> Vec<String> {
+    let (first, further) = skipped.split_at(skipped.len().min(ImportReport::MAX_PROBLEMS));
+    let first = first
+        .iter()
+        .filter_map(|&position| rows.get(position as usize));
+    let mut warnings = Vec::from_iter(first.map(|(line, id)| {
+        format!("line {line} is skipped, since its key {id} was revoked; --revive stores it again")
+    }));
+    if !further.is_empty() {
+        warnings.push(format!(
+            "further rows with revoked keys are skipped: {}; --json lists all lines",
+            further.len()
+        ));
+    }
+    warnings
 }
 
 fn entry(row: &Row, now_seconds: u64) -> Result<v1::ImportedKey, String> {

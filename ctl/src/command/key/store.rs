@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::bail;
 use weir_language::requests::{self, Catalog, Scope};
-use weir_model::requests::{ApiKey, KeyError, Requests};
+use weir_model::requests::{ApiKey, KeyError, Requests, RevokedKeys};
 use weir_proto::{admin::v1, regions::v1::Subject};
 
 use crate::{
@@ -12,6 +12,7 @@ use crate::{
     cli::Cli,
     command::{ask_requests, import},
     records_file::RecordsFile,
+    table::printable,
 };
 
 /// A store of hashes.
@@ -57,14 +58,18 @@ impl Store<'_> {
         }
     }
 
-    /// Adds the keys that are not stored yet, unless one is wrong.
+    /// Adds the keys that are not stored yet and were not revoked, unless one is wrong.
     pub(super) fn import(&self, request: v1::ImportRequest) -> anyhow::Result<v1::ImportReply> {
         match self {
             Self::Fleet(cli) => import::send(cli, request),
             Self::File(file) => file.change_if(|keys| {
                 let is_dry_run = request.dry_run;
+                let revoked = match request.revive {
+                    true => RevokedKeys::default(),
+                    false => file.revoked()?,
+                };
                 let (new, report) = Catalog::new(&file.requests()?)
-                    .import_keys(request.into_keys()?, keys.iter())
+                    .import_keys(request.into_keys()?, keys.iter(), &revoked)
                     .map_err(import::refusal)?;
                 let is_changed = !is_dry_run && !new.is_empty();
                 keys.extend(new);
@@ -108,6 +113,11 @@ impl Store<'_> {
     pub(super) fn revoke(&self, keys: &[ApiKey]) -> anyhow::Result<()> {
         match self {
             Self::File(file) => file.change(|stored| {
+                // A damaged list must not keep a key valid.
+                if let Err(error) = file.add_revoked(keys) {
+                    let cause = printable(&format!("{error:#}")).to_string();
+                    eprintln!("weir: warning: an import could bring these keys back: {cause}");
+                }
                 let revoked = BTreeSet::from_iter(keys.iter().map(|key| key.hash));
                 stored.retain(|key| !revoked.contains(&key.hash));
                 Ok(())

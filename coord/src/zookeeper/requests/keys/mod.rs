@@ -9,13 +9,14 @@
 //! [`Table`](crate::zookeeper::table::Table) would accept the older state, so the keys share only its format.
 
 mod directory;
+mod revoked;
 mod set;
 mod writes;
 
 use std::sync::Arc;
 
 use tokio::sync::watch;
-use weir_model::requests::ApiKey;
+use weir_model::requests::{ApiKey, RevokedKeys};
 use weir_system::in_background;
 
 pub(in crate::zookeeper) use directory::time_of_keys;
@@ -64,12 +65,14 @@ impl RequestsStore {
         self.change_keys(latest, additions(keys)).await
     }
 
-    /// Deletes keys of the `latest` set, if they are still stored.
+    /// Deletes keys of the `latest` set, if they are still stored, and remembers them as revoked.
     ///
     /// # Errors
     ///
     /// [`PolicyError`]. A retry is safe.
     pub async fn revoke_keys(&self, latest: KeySet, keys: &[ApiKey]) -> Result<(), PolicyError> {
+        self.add_revocations(RevokedKeys::of_ids(keys.iter().map(ApiKey::id)))
+            .await?;
         self.change_keys(latest, keys.iter().map(|key| (key.id(), None)).collect())
             .await
     }
@@ -197,13 +200,17 @@ impl RequestsStore {
         Err(contended())
     }
 
-    /// Gives some ids the keys of another region, or none.
+    /// Gives some ids the keys of another region, or none. The latter are remembered as revoked, since this region may
+    /// become the source.
     ///
     /// # Errors
     ///
     /// [`PolicyError`]. Some of the changes may be made.
     pub async fn copy_keys(&self, latest: KeySet, wanted: Wanted) -> Result<(), PolicyError> {
         let directory = latest.directory.clone();
+        let revoked = wanted.iter().filter(|(_, key)| key.is_none());
+        self.add_revocations(RevokedKeys::of_ids(revoked.map(|(id, _)| id)))
+            .await?;
         let plan = move || {
             let moves =
                 wanted.len() > MAX_SINGLE_COPIES || latest.moves_at(latest.count_with(&wanted));

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
 use weir_model::requests::{
     ApiKey, ImportReport, ImportedKey, ImportedOverride, MAX_KEYS, MAX_NAME_BYTES, Override,
-    RequestedSetting,
+    RequestedSetting, RevokedKeys,
 };
 
 use super::{
@@ -14,8 +14,8 @@ use super::{
 use crate::Diagnostic;
 
 impl Catalog<'_> {
-    /// Returns the keys to add, which are none if one is wrong. No message quotes a value, since a key may be in
-    /// the wrong column.
+    /// Returns the keys to add, which are none if one is wrong. It skips the `revoked` ones that are not stored. No
+    /// message quotes a value, since a key may be in the wrong column.
     ///
     /// # Errors
     ///
@@ -24,17 +24,23 @@ impl Catalog<'_> {
         &self,
         entries: Vec<ImportedKey>,
         stored: impl Iterator<Item = &'k ApiKey>,
+        revoked: &RevokedKeys,
     ) -> Result<(Vec<ApiKey>, ImportReport), Diagnostic> {
         let stored = BTreeMap::from_iter(stored.map(|key| (key.id(), key)));
         let mut new = BTreeMap::new();
         let mut report = ImportReport::default();
+        let was_revoked = revoked.matcher();
         for (position, mut entry) in (0..).zip(entries) {
+            let id = entry.key.id();
+            if was_revoked(&entry.key) && !stored.contains_key(&id) {
+                report.skipped.push(position);
+                continue;
+            }
             entry.key.resolve_default_plan(&self.plans);
             if let Some(problem) = self.problem_of_key(&entry.key) {
                 report.refuse(position, problem);
                 continue;
             }
-            let id = entry.key.id();
             let Some(known) = stored.get(&id).copied().or(new.get(&id)) else {
                 new.insert(id, entry.key);
                 report.added += 1;
@@ -43,7 +49,7 @@ impl Catalog<'_> {
             match difference(&entry, known) {
                 None => report.unchanged += 1,
                 Some(column) if stored.contains_key(&id) => report.refuse(position, format!(
-                    "the key with the id {id} is stored already, and differs in `{column}`; revoke it first"
+                    "the key with the id {id} is stored already, and differs in `{column}`; revoke it first, and import it with --revive"
                 )),
                 Some(column) => report.refuse(position, format!("an earlier row has the key with the id {id}, and differs in `{column}`")),
             }
