@@ -14,6 +14,7 @@ mod daemons;
 mod hints;
 mod log_time;
 mod number;
+mod readers;
 mod records_file;
 mod replay;
 mod responder;

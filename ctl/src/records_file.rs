@@ -4,7 +4,6 @@
 use std::{
     fs::{self, File},
     marker::PhantomData,
-    os::unix::fs::{MetadataExt as _, fchown},
     path::{Path, PathBuf},
 };
 
@@ -16,7 +15,7 @@ use weir_language::{
 use weir_model::requests::{ApiKey, Override, Requests, RevokedKeys};
 use weir_system::durable;
 
-use crate::source::Source;
+use crate::{readers, source::Source};
 
 pub(crate) struct RecordsFile<T> {
     requests: PathBuf,
@@ -128,8 +127,7 @@ impl<T: json_lines::Record> RecordsFile<T> {
         Ok(result)
     }
 
-    /// Replaces the file at once. It keeps its owner and mode; a new one gets those of the requests file,
-    /// which the gate can read.
+    /// Replaces a file at once. The file of the records, or else the requests file, decides who can read it.
     fn write(&self, path: &Path, text: &str) -> std::io::Result<()> {
         let model = fs::metadata(&self.records).or_else(|_| fs::metadata(&self.requests))?;
         // No gate would read a larger file.
@@ -137,9 +135,21 @@ impl<T: json_lines::Record> RecordsFile<T> {
             return Err(std::io::ErrorKind::FileTooLarge.into());
         }
         durable::replace_with(path, text.as_bytes(), |file| {
-            // Only root may give a file away.
-            let _ = fchown(file, Some(model.uid()), Some(model.gid()));
-            file.set_permissions(model.permissions())
+            let may_exclude_gate = readers::restrict(file, &model)?;
+            if may_exclude_gate && path == self.records && (path.exists() || is_of_package(path)) {
+                eprintln!(
+                    "weir: warning: only its owner can read {0}; if the gate runs as another user, it keeps its old \
+                     records until you run `sudo chgrp {1} {0} && sudo chmod 640 {0}`, with that user's group",
+                    path.display(),
+                    readers::GATE_GROUP
+                );
+            }
+            Ok(())
         })
     }
+}
+
+/// Returns true for a file in the directory from which the package's gate reads its files.
+fn is_of_package(path: &Path) -> bool {
+    std::path::absolute(path).is_ok_and(|path| path.starts_with("/etc/weir"))
 }

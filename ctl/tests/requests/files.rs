@@ -1,6 +1,10 @@
 //! Commands that need no fleet.
 
-use std::{fs, thread};
+use std::{
+    fs::{self, Permissions},
+    os::unix::fs::{MetadataExt as _, PermissionsExt as _},
+    thread,
+};
 
 use serde_json::json;
 use tempfile::TempDir;
@@ -110,6 +114,43 @@ fn a_file_of_keys_has_only_hashes_and_loses_none() {
     let revoked = key("revoke partners acme --json").json();
     assert_eq!(revoked["revoked"].as_array().unwrap().len(), 5);
     assert!(key("list").text().starts_with("no API keys"));
+}
+
+#[test]
+fn other_users_cannot_read_the_files_of_keys_and_customers() {
+    let directory = with_edge(EDGE);
+    let run = |words: &str| weir_in(directory.path(), &format!("{words} --file edge.toml")).text();
+    let path = |extension: &str| directory.path().join("edge").with_extension(extension);
+    let set_mode = |extension, mode| {
+        fs::set_permissions(path(extension), Permissions::from_mode(mode)).unwrap()
+    };
+    let access = |extension| {
+        let found = path(extension).metadata().unwrap();
+        (found.mode() & 0o777, found.gid())
+    };
+    let gate_group = nix::unistd::Group::from_name("weir-gate").unwrap();
+    let assert_closed = |extension| {
+        let (mode, group) = access(extension);
+        let is_for_gate = gate_group
+            .as_ref()
+            .is_some_and(|gate| gate.gid.as_raw() == group);
+        assert_eq!(mode, if is_for_gate { 0o640 } else { 0o600 }, "{extension}");
+    };
+    set_mode("toml", 0o664);
+    run("key add partners acme");
+    run("customer set partners/acme --suspend");
+    assert_closed("keys");
+    assert_closed("customers");
+
+    set_mode("keys", 0o644);
+    run("key revoke partners acme");
+    assert_closed("keys");
+    assert_closed("revoked");
+
+    set_mode("keys", 0o660);
+    let chosen = access("keys");
+    run("key add partners acme");
+    assert_eq!(access("keys"), chosen);
 }
 
 #[test]

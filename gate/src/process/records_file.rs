@@ -1,7 +1,9 @@
 //! The API keys and the overrides of a gate without a node: the files that `weir key --file` and
 //! `weir customer --file` write beside the requests file.
 
-use std::{convert::Infallible, io, path::Path, sync::Arc, time::Duration};
+use std::{
+    convert::Infallible, io, os::unix::fs::MetadataExt as _, path::Path, sync::Arc, time::Duration,
+};
 
 use tokio::{task::spawn_blocking, time::sleep};
 use tracing::{error, info, warn};
@@ -21,6 +23,9 @@ use weir_system::{
 
 /// Time between two looks at the file.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The bit of a mode that lets all users read a file.
+const OTHERS_READ: u32 = 0o004;
 
 /// One of these files. A missing one has no records.
 pub(crate) struct RecordsFile<T> {
@@ -109,8 +114,11 @@ impl<T: json_lines::Record> RecordsFile<T> {
                 let count = records.len();
                 (self.put_in_force)(gateway.admission(), records);
                 warn_of_mismatches(gateway);
-                if path.exists() {
+                if let Ok(found) = path.metadata() {
                     info!(%file, count, "{} in force", self.content);
+                    if found.mode() & OTHERS_READ != 0 {
+                        warn!(%file, "all users of this host may read the {}; give the file the gate's user or group, and the mode 640", self.content);
+                    }
                 }
             }
             Err(error) => {
