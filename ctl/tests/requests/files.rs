@@ -8,8 +8,9 @@ use std::{
 
 use serde_json::json;
 use tempfile::TempDir;
-use weir_testkit::wait_until;
+use weir_testkit::{Gate, wait_until};
 
+use super::actions::ask;
 use super::support::{Answers as _, EDGE, document, gate_alone, service, weir_in};
 
 fn with_edge(text: &str) -> TempDir {
@@ -151,6 +152,43 @@ fn other_users_cannot_read_the_files_of_keys_and_customers() {
     let chosen = access("keys");
     run("key add partners acme");
     assert_eq!(access("keys"), chosen);
+}
+
+#[test]
+fn shown_hashes_have_a_seed_of_their_own_on_which_no_counter_depends() {
+    const FILE: &str = "version = 2\n[[route]]\nname = 'code'\npath = '/'\nrespond.status = 200\n\
+        [[limit]]\nname = 'phone'\nper = 'query:phone'\nrate = '1 request/day'";
+    let mut gate = gate_alone(FILE);
+    let log = gate.path("access.log");
+    let mut requests = 0;
+    let mut logged = |gate: &Gate, status: u16| {
+        gate.answers("/?phone=15550142", "", &status.to_string());
+        requests += 1;
+        let lines = || fs::read_to_string(&log).unwrap_or_default();
+        wait_until("the log has the request", || {
+            lines().lines().count() >= requests
+        });
+        let line: serde_json::Value = lines().lines().last().unwrap().parse().unwrap();
+        line["values"]["query:phone"].as_str().unwrap().to_owned()
+    };
+    let stop = |gate: &mut Gate| {
+        gate.process.signal(nix::sys::signal::Signal::SIGTERM);
+        assert!(gate.process.wait().success());
+    };
+    let hash = logged(&gate, 200);
+    ask(&gate, "explain GET http://a.test/?phone=15550142").expect(0, &[&hash]);
+    stop(&mut gate);
+    gate.restart();
+    assert_eq!(logged(&gate, 429), hash);
+
+    stop(&mut gate);
+    fs::remove_file(gate.path("state/alone/hash-seed")).unwrap();
+    gate.restart();
+    let other = logged(&gate, 429);
+    assert_ne!(other, hash);
+    ask(&gate, &format!("limits reset phone {other}"))
+        .expect(0, &[&format!("{other} has the whole limit")]);
+    assert_eq!(logged(&gate, 200), other);
 }
 
 #[test]

@@ -15,6 +15,7 @@ use crate::{
     reason::Reason,
     refusal::Refusal,
     requester::Requester,
+    shown::shown_key,
     subject::Subject,
 };
 
@@ -188,10 +189,14 @@ impl Item {
         }
         // A shared counter belongs to no single client.
         let id = if self.is_shared { 0 } else { charge.key.0[0] };
-        let name = || match requester.key(limit) {
+        let name = || match shown_key(requester.counting(), limit, requester.key(limit)) {
             _ if self.is_shared => "(shared counters)".to_owned(),
             key if key.chars().nth(MAX_SHOWN_KEY_CHARS).is_none() => key,
-            key => format!("{}{:08x}", clipped(&key, MAX_SHOWN_KEY_CHARS), id as u32),
+            key => format!(
+                "{}{:08x}",
+                clipped(&key, MAX_SHOWN_KEY_CHARS),
+                requester.counting().mask(id) as u32
+            ),
         };
         if outcome.verdict.is_over() {
             counters.keys.refuse(id, name);

@@ -43,6 +43,7 @@ mod reset;
 mod rules;
 mod shards;
 mod shared;
+mod shown;
 mod standing;
 mod step;
 mod subject;

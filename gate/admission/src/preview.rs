@@ -18,6 +18,7 @@ use crate::{
     refusal::Refusal,
     requester::Requester,
     rules::{RouteRules, Rules},
+    shown::shown_key,
     step::{STRICT_PATIENCE, refusal_of, weightiest},
     subject::{Head, Subject},
 };
@@ -341,7 +342,7 @@ impl LimitPreview {
             is_shared: network.is_some(),
             capacity: allowance.capacity().into(),
             part: self.is_worldwide.then_some(capacity),
-            ..CounterPreview::new(key, charge, present)
+            ..CounterPreview::new(shown_key(counting, &rule.limit, key), charge, present)
         });
         let mut outcome = match rule.limit.minimum {
             Some(_) => {

@@ -7,7 +7,13 @@ use weir_counting::{Charge, Clearing, Counting};
 use weir_gate_core::crowding;
 use weir_model::requests::{Allowance, Per, RequestLimit, Terms, push_attribute};
 
-use crate::{block::Block, limit::Rule, rules::Rules, subject::hashed};
+use crate::{
+    block::Block,
+    limit::Rule,
+    rules::Rules,
+    shown::{counted_hash, shown_key},
+    subject::hashed,
+};
 
 /// The reason why a counter was not reset.
 #[derive(Debug, thiserror::Error)]
@@ -124,9 +130,10 @@ impl Rules {
             .await
             .ok_or(ResetError::Unconfirmed)?;
         rule.limit.push_own_bucket(&mut key, only_plan);
+        let shown = |text| shown_key(counting, &rule.limit, text);
         Ok(ResetKey {
-            key,
-            parts: named_parts(&rule.limit.per, values),
+            key: shown(key),
+            parts: named_parts(&rule.limit.per, values.into_iter().map(shown).collect()),
             was_used: used > 0,
             is_worldwide: rule.region(counting).is_some(),
         })
@@ -162,14 +169,8 @@ impl Rules {
         };
         let network = parse_network(trimmed, rule);
         let counting = self.admission.counting();
-        let hash = |value: &str| {
-            hashed(
-                counting,
-                rule.region(counting).as_deref(),
-                part,
-                value.as_bytes(),
-            )
-        };
+        let hash =
+            |value: &str| hashed(counting, rule.region(counting).as_deref(), value.as_bytes());
         match part {
             Per::Route => {
                 let mut routes = self.routes.iter().flat_map(|route| &route.declared);
@@ -197,6 +198,9 @@ impl Rules {
             ),
             Per::Attribute(_) => Some(parse_attribute(text)),
             _ if network.is_some() => network,
+            _ if part.is_hashed() && trimmed.starts_with(part.label()) => {
+                counted_hash(counting, trimmed)
+            }
             _ if trimmed.starts_with(part.label()) => Some(trimmed.to_owned()),
             Per::Host => part.encode(weir_routing::host_name(trimmed).as_bytes()),
             Per::Path(_) => part.encode(&weir_routing::variable(&format!("/{trimmed}"), 0)?),

@@ -29,6 +29,7 @@ use crate::{
     pass::{Held, Pass},
     refusal::Refusal,
     shared::Admission,
+    shown::shown_part,
     step::Step,
     subject::{Head, Subject},
 };
@@ -162,7 +163,7 @@ impl Rules {
         !self.route(route).body_fields.is_empty()
     }
 
-    /// Returns the hash of each header, cookie and parameter by which the limits of a route count.
+    /// Returns the hash of each header, cookie and parameter by which the limits of a route count, for the log.
     pub fn hashed_values(
         &self,
         route: Option<usize>,
@@ -176,9 +177,11 @@ impl Rules {
             .flat_map(|limit| limit.rule.limit.all_parts());
         let mut values = BTreeMap::new();
         for part in parts.filter(|part| part.is_hashed() && !matches!(part, Per::Body(_))) {
+            let hash =
+                head.hashed_value(counting, route.region_for(part, counting).as_deref(), part);
             values.insert(
                 part.to_string(),
-                head.hashed_value(counting, route.region_for(part, counting).as_deref(), part),
+                hash.map(|hash| shown_part(counting, &hash)),
             );
         }
         values
@@ -500,7 +503,11 @@ impl RouteRules {
                 region: region.as_deref(),
                 ..*subject
             };
-            source.note_value(part.to_string(), with_body.hashed_value(part));
+            let hash = with_body.hashed_value(part);
+            source.note_value(
+                part.to_string(),
+                hash.map(|hash| shown_part(subject.counting, &hash)),
+            );
         }
         Ok(Some(Box::new(fields)))
     }

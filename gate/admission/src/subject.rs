@@ -15,7 +15,7 @@ use weir_model::{
     requests::{Per, RequestFacts, RequestLimit, Route, Spelling, Terms},
 };
 
-use crate::{body::BodyFields, identity::Identity, requester::Requester};
+use crate::{body::BodyFields, identity::Identity, requester::Requester, shown::hash_text};
 
 /// Maximum length of a value that is hashed. The address counts in place of a longer one.
 const MAX_VALUE_BYTES: usize = 8_192;
@@ -53,14 +53,14 @@ impl<'a> Head<'a> {
         part.is_hashed() && self.value(part).is_err()
     }
 
-    /// Returns the hash of a header, a cookie or a parameter, as keys and logs show it.
+    /// Returns the hash of a header, a cookie or a parameter, as keys have it.
     pub(crate) fn hashed_value(
         self,
         counting: &Counting,
         region: Option<&Region>,
         part: &Per,
     ) -> Option<String> {
-        hashed(counting, region, part, &self.value(part).ok()??)
+        hashed(counting, region, &self.value(part).ok()??)
     }
 
     /// Returns the value in the form that a service reads, so that another encoding gets no other counter.
@@ -97,19 +97,14 @@ fn sole<T: PartialEq>(mut values: impl Iterator<Item = T>) -> Result<Option<T>, 
 
 /// Returns the text that stands for a value in keys; `None` if the value is empty or too long. With a `region`
 /// it is the same in the whole world.
-pub(crate) fn hashed(
-    counting: &Counting,
-    region: Option<&Region>,
-    part: &Per,
-    value: &[u8],
-) -> Option<String> {
+pub(crate) fn hashed(counting: &Counting, region: Option<&Region>, value: &[u8]) -> Option<String> {
     let fingerprint = || match region {
         Some(region) => region.fingerprint(value),
         None => counting.fingerprint(value),
     };
     (1..=MAX_VALUE_BYTES)
         .contains(&value.len())
-        .then(|| format!("{}{:016x}", part.label(), fingerprint()))
+        .then(|| hash_text(fingerprint()))
 }
 
 /// A request, with all that is known about its client so far.
@@ -225,7 +220,6 @@ impl RequestFacts for Subject<'_> {
             Per::Body(name) => hashed(
                 self.counting,
                 self.region,
-                part,
                 self.body_field(name)?.as_bytes(),
             ),
             _ => self.head.hashed_value(self.counting, self.region, part),

@@ -1,9 +1,10 @@
 //! A server's handle to the counters.
 
 use std::{
+    path::Path,
     slice,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -20,6 +21,7 @@ use weir_proto::gate::v1::Level;
 
 use crate::{
     PerLimit, clock,
+    mask::Mask,
     membership::{Membership, Stage, unreached_owners},
     metrics::{self, Metric},
     peers::{
@@ -57,6 +59,7 @@ pub struct Counting(Arc<Shared>);
 struct Shared {
     membership: Membership,
     region: ArcSwapOption<Region>,
+    mask: OnceLock<Mask>,
     timeout: Duration,
     /// The runtime of the background tasks, which outlives those of clients.
     runtime: Handle,
@@ -76,6 +79,7 @@ impl Counting {
         Ok(Self(Arc::new(Shared {
             membership: Membership::start(&settings).await?,
             region: ArcSwapOption::empty(),
+            mask: OnceLock::new(),
             timeout: settings.timeout,
             runtime: Handle::current(),
             has_published_levels: AtomicBool::new(false),
@@ -88,9 +92,33 @@ impl Counting {
         self.0.membership.seed.load().key(limit_name, values)
     }
 
-    /// Returns a hash that may be shown in place of a value. It is the same on all servers.
+    /// Returns a hash that stands for a value in keys. It is the same on all servers.
     pub fn fingerprint(&self, value: &[u8]) -> u64 {
         self.0.membership.seed.load().fingerprint(value)
+    }
+
+    /// Returns the form of a fingerprint that people may see. Nobody can compute it from the value without a secret of
+    /// this server.
+    pub fn mask(&self, fingerprint: u64) -> u64 {
+        self.needed_mask()
+            .map_or(fingerprint, |mask| mask.apply(fingerprint))
+    }
+
+    /// Reverses [`Self::mask`].
+    pub fn unmask(&self, shown: u64) -> u64 {
+        self.needed_mask().map_or(shown, |mask| mask.remove(shown))
+    }
+
+    /// Keeps the secret of [`Self::mask`] in a directory, so that it outlasts the process. Call it before any request.
+    pub fn keep_mask_in(&self, directory: &Path) {
+        if self.0.membership.seed.load().is_public() {
+            self.0.mask.get_or_init(|| Mask::kept_in(directory));
+        }
+    }
+
+    fn needed_mask(&self) -> Option<&Mask> {
+        let is_needed = self.0.membership.seed.load().is_public();
+        is_needed.then(|| self.0.mask.get_or_init(Mask::random))
     }
 
     /// Returns the fleet as a region; `None` outside a world.

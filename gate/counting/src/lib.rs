@@ -10,6 +10,7 @@ mod handle;
 mod holder;
 mod issued;
 mod lease;
+mod mask;
 mod membership;
 mod metrics;
 mod minimum;

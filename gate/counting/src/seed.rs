@@ -1,6 +1,6 @@
 //! The hash of keys.
 
-use std::iter;
+use std::{iter, sync::LazyLock};
 
 use weir_gate_core::Key;
 use weir_model::world::WorldSeed;
@@ -50,7 +50,14 @@ impl Seed {
         )) as u64
     }
 
-    /// Returns a hash that may be shown in place of a value.
+    /// Returns true for the seeds that anyone can compute: that without a secret, and that before a fleet's first table.
+    pub(crate) fn is_public(&self) -> bool {
+        static PUBLIC: LazyLock<[Seed; 2]> =
+            LazyLock::new(|| [Seed::new(None), Seed::of_fleet([0; 2])]);
+        PUBLIC.iter().any(|public| public.0 == self.0)
+    }
+
+    /// Returns a hash that stands for a value.
     pub(crate) fn fingerprint(&self, value: &[u8]) -> u64 {
         // No text contains this byte, so no fingerprint reveals a key.
         let hash = blake3::Hasher::new_keyed(&self.0)

@@ -217,7 +217,11 @@ async fn start_parts(
         );
     }
     let usage = start_usage(plan)?;
+    let directory = settings.directory.clone().filter(|_| !plan.is_in_fleet());
     let counting = Counting::start(settings).await?;
+    if let Some(directory) = directory {
+        counting.keep_mask_in(&directory);
+    }
     let ratelimit = match plan.config.ratelimit.clone() {
         Some(service) => {
             let options = plan.environment.options.clone();

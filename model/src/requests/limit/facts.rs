@@ -25,7 +25,7 @@ pub trait RequestFacts {
     fn host(&self) -> Cow<'_, str>;
     /// Returns the decoded value of the segment `{name}`.
     fn variable(&self, name: &str) -> Option<Vec<u8>>;
-    /// Returns the hash of a part for which [`Per::is_hashed`] holds, as keys and logs show it.
+    /// Returns the hash of a part for which [`Per::is_hashed`] holds, as keys have it.
     fn hashed_value(&self, part: &Per) -> Option<String>;
     /// Returns true if a line of the header contains one of the texts, which are in lower case, in any case.
     fn header_contains(&self, name: &str, spelling: Spelling, texts: &[String]) -> bool;

@@ -49,6 +49,9 @@ pub enum Per {
 }
 
 impl Per {
+    /// The text before the hash of a value in a key.
+    pub const HASH_LABEL: &str = "hash:";
+
     /// Returns true if the value is a part of the request, so that a client can make up new ones.
     #[must_use]
     pub const fn is_chosen_by_client(&self) -> bool {
@@ -92,7 +95,7 @@ impl Per {
             Self::Plan => "plan:",
             Self::Host => "host:",
             Self::Path(_) => "path:",
-            Self::Header(_) | Self::Cookie(_) | Self::Query(_) | Self::Body(_) => "hash:",
+            Self::Header(_) | Self::Cookie(_) | Self::Query(_) | Self::Body(_) => Self::HASH_LABEL,
         }
     }
 
