@@ -802,6 +802,22 @@ tests:
               description: "The last edit is not in force, and the next start may fail. `weir status` there and the log name the problem."
               runbook: "docs/runbook.md#a-file-is-rejected"
 
+  - name: "WeirPeerFilesDiffer"
+    interval: 10s
+    input_series:
+      - { series: 'weir_peers_with_other_file{fleet="eu",instance="a",file="/etc/weir/edge.keys"}', values: "0x5 1x20 0x10" }
+    alert_rule_test:
+      - { eval_time: 2m30s, alertname: WeirPeerFilesDiffer, exp_alerts: [] }
+      - { eval_time: 5m30s, alertname: WeirPeerFilesDiffer, exp_alerts: [] }
+      - eval_time: 3m30s
+        alertname: WeirPeerFilesDiffer
+        exp_alerts:
+          - exp_labels: { severity: ticket, fleet: eu, instance: a, file: /etc/weir/edge.keys }
+            exp_annotations:
+              summary: "eu: /etc/weir/edge.keys on a differs from that of a peer"
+              description: "A revoked key or a suspended customer may pass at one of the gates. `weir status` there names the peers."
+              runbook: "docs/runbook.md#the-files-of-peers-differ"
+
   - name: "WeirUsageLost"
     interval: 10s
     input_series:

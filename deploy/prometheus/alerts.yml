@@ -227,6 +227,14 @@ groups:
           summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}the gate on {{ $labels.instance }} is not ready"
           description: "It lacks a policy or a lease, and may refuse some or all requests. Its /readyz says why."
           runbook: "docs/runbook.md#a-gate-is-not-ready"
+      - alert: WeirPeerFilesDiffer
+        expr: max by (fleet, instance, file) (weir_peers_with_other_file) > 0
+        for: 2m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ with $labels.fleet }}{{ . }}: {{ end }}{{ $labels.file }} on {{ $labels.instance }} differs from that of a peer"
+          description: "A revoked key or a suspended customer may pass at one of the gates. `weir status` there names the peers."
+          runbook: "docs/runbook.md#the-files-of-peers-differ"
       - alert: WeirServiceWithoutEndpoint
         expr: max by (fleet, instance, service) (weir_upstream_healthy) == 0
         for: 1m

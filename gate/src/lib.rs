@@ -11,6 +11,7 @@ mod figures;
 mod judging;
 pub mod node;
 mod parts;
+mod peer_files;
 pub mod process;
 mod questions;
 mod versions;

@@ -18,7 +18,7 @@ use weir_ratelimit::Embedded;
 use weir_system::in_background;
 use weir_traffic::figures::{Figures, NO_DOCUMENT, UNREADABLE_DOCUMENT};
 
-use crate::{experiment_store::Alone, figures::Sampler, versions::Versions};
+use crate::{experiment_store::Alone, figures::Sampler, peer_files::PeerFiles, versions::Versions};
 
 /// The parts of a running gate.
 pub(crate) struct RunningGate {
@@ -33,6 +33,7 @@ pub(crate) struct RunningGate {
     pub versions: Versions,
     pub outbox: Arc<Outbox>,
     pub alone: Alone,
+    pub peer_files: Arc<PeerFiles>,
     /// The absolute path of its own requests file.
     requests_file: Option<PathBuf>,
 }
@@ -58,6 +59,7 @@ impl RunningGate {
             ratelimit,
             is_stopping: AtomicBool::new(false),
             versions: Versions::default(),
+            peer_files: Arc::default(),
         }
     }
 
@@ -161,6 +163,7 @@ impl RunningGate {
                 .as_ref()
                 .map(|path| path.display().to_string());
             gate.rejected_files = weir_console::rejected_files();
+            gate.differing_files = self.peer_files.problems();
             let usage = self.gateway.admission().usage();
             gate.usage_problem = usage.and_then(|usage| usage.problem());
         }
@@ -185,6 +188,7 @@ impl RunningGate {
             "The version of the requests document in force; 0 without one.",
             self.gateway.policy_version().unwrap_or(0),
         );
+        self.peer_files.write_metrics(&mut page);
         let experiments = self.alone.local();
         if !experiments.is_empty() {
             weir_experiment::metrics::add(&experiments, &mut page);

@@ -29,6 +29,9 @@ impl View {
         let all = figures.gates.len();
         html! {
             (crate::rejected::notices(&figures.gates))
+            @for problem in figures.gates.iter().flat_map(|gate| &gate.differing_files) {
+                p.notice.bad { (weir_model::names::printable(problem)) "." }
+            }
             @match (self.host, &problems[..]) {
                 (_, []) => {},
                 (Host::Gate, [problem, ..]) => p.notice.bad { "The gate is not ready: " (text(problem)) "." },

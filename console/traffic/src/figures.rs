@@ -72,6 +72,9 @@ pub struct Gate {
     /// The first files whose latest edit it has rejected.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub rejected_files: Vec<RejectedFile>,
+    /// A problem for each file of keys or overrides that differs from that of a peer.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub differing_files: Vec<String>,
     /// The reason why it cannot write its usage records, with the name of their file.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub usage_problem: Option<String>,

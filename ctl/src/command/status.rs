@@ -130,6 +130,7 @@ fn of_gate(cli: &Cli, gates: &Gates) -> anyhow::Result<ExitCode> {
             .or_else(|| problems::of_gates(&[], gates.figures()))
             .into_iter()
             .chain(rejected::of_gates(gates.figures()))
+            .chain(gate.differing_files.iter().cloned())
             .chain(usage::of_gates(gates.figures()))
             .collect(),
         warnings: failing_endpoints(gates.figures()),

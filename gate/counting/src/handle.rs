@@ -1,6 +1,8 @@
 //! A server's handle to the counters.
 
 use std::{
+    collections::BTreeSet,
+    net::SocketAddr,
     path::Path,
     slice,
     sync::{
@@ -17,7 +19,7 @@ use tokio::{
 };
 use tracing::warn;
 use weir_gate_core::{Charge, Handicap, Key, Limit, Outcome, Verdict, crowding::Room};
-use weir_proto::gate::v1::Level;
+use weir_proto::gate::v1::{Files, Level};
 
 use crate::{
     PerLimit, clock,
@@ -214,6 +216,22 @@ impl Counting {
     #[must_use]
     pub fn levels(&self) -> Vec<Level> {
         self.hub().levels()
+    }
+
+    /// Sends the digests of this gate's files to the other gates, by the names of those files.
+    pub fn publish_files<'a>(&self, digests: impl IntoIterator<Item = (&'a str, u64)>) {
+        let digests = digests
+            .into_iter()
+            .map(|(name, digest)| (name.to_owned(), digest));
+        self.hub().publish_files(&Files {
+            digests: digests.collect(),
+        });
+    }
+
+    /// Returns the addresses of the linked gates that have published another digest for a file.
+    #[must_use]
+    pub fn peers_with_other_file(&self, name: &str, digest: u64) -> BTreeSet<SocketAddr> {
+        self.hub().peers_with_other_file(name, digest)
     }
 
     /// Returns true from the time when this server first reached the owners. It stays true without a lease, since

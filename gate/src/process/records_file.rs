@@ -21,6 +21,8 @@ use weir_system::{
     unix_ms,
 };
 
+use crate::peer_files::PeerFiles;
+
 /// Time between two looks at the file.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -34,6 +36,8 @@ pub(crate) struct RecordsFile<T> {
     /// The name of the records in messages.
     content: &'static str,
     put_in_force: fn(&Admission, Vec<T>),
+    /// Returns a record without the fields that change no decision.
+    essence: fn(&T) -> T,
 }
 
 pub(crate) const KEYS: RecordsFile<ApiKey> = RecordsFile {
@@ -41,6 +45,10 @@ pub(crate) const KEYS: RecordsFile<ApiKey> = RecordsFile {
     extension: "keys",
     content: "API keys",
     put_in_force: |admission, keys| admission.api_keys().replace_all(keys),
+    essence: |key| ApiKey {
+        created_at_seconds: 0,
+        ..key.clone()
+    },
 };
 
 pub(crate) const OVERRIDES: RecordsFile<Override> = RecordsFile {
@@ -48,6 +56,11 @@ pub(crate) const OVERRIDES: RecordsFile<Override> = RecordsFile {
     extension: "customers",
     content: "overrides",
     put_in_force: |admission, overrides| admission.overrides().replace_all(overrides),
+    essence: |one| Override {
+        author: Box::default(),
+        reason: Box::default(),
+        ..one.clone()
+    },
 };
 
 impl<T: json_lines::Record> RecordsFile<T> {
@@ -63,16 +76,17 @@ impl<T: json_lines::Record> RecordsFile<T> {
     }
 
     /// Puts the records beside `requests` in force at once. The future follows their changes, and a file with
-    /// errors changes nothing.
+    /// errors changes nothing. `peer_files` gets the digest of those in force.
     pub(crate) fn follow(
         &'static self,
         requests: &Path,
         gateway: Gateway,
+        peer_files: Option<Arc<PeerFiles>>,
     ) -> impl Future<Output = Infallible> + use<T> {
         let path = requests.with_extension(self.extension);
         let mut follower = Follower::new(Stamp::of(&path));
         let state = Arc::new(FileState::new(&path));
-        self.load(&path, &state, &gateway);
+        self.load(&path, &state, &gateway, peer_files.as_deref());
         async move {
             loop {
                 sleep(POLL_INTERVAL).await;
@@ -82,9 +96,10 @@ impl<T: json_lines::Record> RecordsFile<T> {
                         warn!(file = %path.display(), "the file is gone, and with it all {}", self.content);
                     }
                     let (path, gateway) = (path.clone(), gateway.clone());
-                    let state = state.clone();
+                    let (state, peer_files) = (state.clone(), peer_files.clone());
                     // A large file would delay the counters.
-                    let _ended = spawn_blocking(move || self.load(&path, &state, &gateway)).await;
+                    let load = move || self.load(&path, &state, &gateway, peer_files.as_deref());
+                    let _ended = spawn_blocking(load).await;
                 }
             }
         }
@@ -99,7 +114,22 @@ impl<T: json_lines::Record> RecordsFile<T> {
         }
     }
 
-    fn load(&self, path: &Path, state: &FileState, gateway: &Gateway) {
+    /// Returns a hash of the records that does not depend on their order or spelling.
+    fn digest(&self, records: &[T]) -> u64 {
+        let hash = |record| {
+            let hash = blake3::hash(json_lines::format([&(self.essence)(record)]).as_bytes());
+            u64::from_le_bytes(std::array::from_fn(|at| hash.as_bytes()[at]))
+        };
+        records.iter().map(hash).fold(0, u64::wrapping_add)
+    }
+
+    fn load(
+        &self,
+        path: &Path,
+        state: &FileState,
+        gateway: &Gateway,
+        peer_files: Option<&PeerFiles>,
+    ) {
         let file = path.display();
         let read = self.read(path);
         // The parser's message may quote a key that was pasted into the file.
@@ -112,6 +142,9 @@ impl<T: json_lines::Record> RecordsFile<T> {
         match read {
             Ok(records) => {
                 let count = records.len();
+                if let Some(files) = peer_files {
+                    files.note(self.extension, path, self.digest(&records));
+                }
                 (self.put_in_force)(gateway.admission(), records);
                 warn_of_mismatches(gateway);
                 if let Ok(found) = path.metadata() {

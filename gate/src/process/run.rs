@@ -264,8 +264,13 @@ async fn start_parts(
     ca_files::follow(gateway.clone());
     closed_ports::report(plan, gateway.clone());
     if let Some(path) = plan.requests_path() {
-        tokio::spawn(KEYS.follow(path, gateway.clone()));
-        tokio::spawn(OVERRIDES.follow(path, gateway.clone()));
+        let has_peers = !plan.environment.counting.peers.is_empty();
+        let peer_files = has_peers.then(|| parts.peer_files.clone());
+        tokio::spawn(KEYS.follow(path, gateway.clone(), peer_files.clone()));
+        tokio::spawn(OVERRIDES.follow(path, gateway.clone(), peer_files.clone()));
+        if let Some(files) = peer_files {
+            tokio::spawn(files.compare(parts.counting.clone()));
+        }
     }
     if let Some(file) = plan.requests.take() {
         file.follow(gateway, parts.versions.clone());

@@ -1,7 +1,7 @@
 //! The engine behind a lock, with its clocks, links and waiting callers.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
     sync::{
         self, Mutex, MutexGuard, PoisonError,
@@ -19,7 +19,7 @@ use weir_gate_core::{
     Charge, Decision, Detached, Engine, GateId, Message, Outcome, Output, PARTITIONS, Receipt,
     Record, RegionId, Reply, Scope, Statistics, Ticket, Time, crowding::Room,
 };
-use weir_proto::gate::v1::{Frame, Level, Levels, Members, frame::Kind};
+use weir_proto::gate::v1::{Files, Frame, Level, Levels, Members, frame::Kind};
 
 use super::{
     outbox::{Outbox, SendError},
@@ -101,6 +101,8 @@ struct Link {
     members: Vec<(GateId, SocketAddr)>,
     /// The server's latest levels, and the time of their arrival.
     levels: (Vec<Level>, Duration),
+    /// The server's latest digests of its files.
+    files: Files,
     round_trip: RoundTrip,
 }
 
@@ -351,6 +353,33 @@ impl Hub {
         recent.flat_map(|(levels, _)| levels).copied().collect()
     }
 
+    /// Sends the digests of this server's files to all others. A full link loses them.
+    pub(crate) fn publish_files(&self, files: &Files) {
+        for link in self.lock().links.values() {
+            let kind = Some(Kind::Files(files.clone()));
+            let _ = link.frames.send(Frame { kind });
+        }
+    }
+
+    pub(super) fn receive_files(&self, link: LinkId, files: Files) {
+        if let Some(link) = self.lock().links.get_mut(&link.member) {
+            link.files = files;
+        }
+    }
+
+    /// Returns the addresses of the servers that have sent another digest for a file.
+    pub(crate) fn peers_with_other_file(&self, name: &str, digest: u64) -> BTreeSet<SocketAddr> {
+        let differs = |link: &&Link| {
+            link.files
+                .digests
+                .get(name)
+                .is_some_and(|its| *its != digest)
+        };
+        let state = self.lock();
+        let links = state.links.values().filter(differs);
+        links.filter_map(|link| link.partner.address).collect()
+    }
+
     pub(super) fn receive_members(&self, link: LinkId, list: Members) {
         let members = (list.addresses.into_iter())
             .filter_map(|(member, address)| Some((GateId(member), address.parse().ok()?)));
@@ -399,6 +428,7 @@ impl Hub {
                     is_tunnelled,
                     frames,
                     members: Vec::new(),
+                    files: Files::default(),
                     levels,
                     round_trip: RoundTrip::default(),
                 },

@@ -449,6 +449,7 @@ impl Links {
             Some(Kind::Bundle(bundle)) => wire::decode_bundle(&bundle, messages)?,
             Some(Kind::Levels(list)) => self.hub.receive_levels(link, list.levels),
             Some(Kind::Members(list)) => self.hub.receive_members(link, list),
+            Some(Kind::Files(files)) => self.hub.receive_files(link, files),
             _ => {
                 if let Some(Kind::Status(status)) = &frame.kind {
                     *is_leaving = status.phase() == Phase::Leaving;

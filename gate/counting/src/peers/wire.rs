@@ -97,7 +97,10 @@ pub(super) fn encode(message: Message) -> Frame {
 /// Returns the message in a frame; `None` for a kind of a later release.
 pub(super) fn decode(frame: Frame) -> Result<Option<Message>, WireError> {
     Ok(Some(match frame.kind {
-        None | Some(Kind::Hello(_) | Kind::Levels(_) | Kind::Members(_) | Kind::Bundle(_)) => {
+        None
+        | Some(
+            Kind::Hello(_) | Kind::Levels(_) | Kind::Members(_) | Kind::Files(_) | Kind::Bundle(_),
+        ) => {
             return Ok(None);
         }
         Some(Kind::Status(status)) => Message::Status {

@@ -110,3 +110,37 @@ async fn a_damaged_file_fails_the_check_and_a_reload() {
     gate.logs("this process goes on").await;
     assert_eq!(gate.get("/", &[("x-api-key", "k1")]).await.status, 200);
 }
+
+#[tokio::test]
+async fn gates_with_peers_report_files_of_keys_that_differ() {
+    let backend = Backend::echo().await;
+    let more = "auth = 'partners'\n[[auth]]\nname = 'partners'\napi_keys = {}";
+    let gates = Gate::several::<2>(&backend.requests(more));
+    let line = |key, created: u64| {
+        stored(
+            key,
+            json!({ "auth": "partners", "customer": "acme", "created_at_seconds": created }),
+        )
+    };
+    gates[0].write("edge.keys", &(line("k1", 1) + &line("k2", 1)));
+    gates[1].write("edge.keys", &(line("k3", 2) + &line("k1", 2)));
+    let gates = Gate::start_all(gates).await;
+    for gate in &gates {
+        gate.logs("edge.keys differs from the file of the gate at 127.")
+            .await;
+        assert_eq!(gate.metric("weir_peers_with_other_file").await, 1.0);
+        let status = std::process::Command::new(weir_testkit::program("weir"))
+            .args(["status", "--address"])
+            .arg(gate.directory().join("weir-gate.sock"))
+            .output()
+            .unwrap();
+        assert_eq!(status.status.code(), Some(1));
+        assert!(String::from_utf8_lossy(&status.stdout).contains("edge.keys differs"));
+    }
+
+    gates[1].write("edge.keys", &(line("k2", 2) + &line("k1", 2)));
+    for gate in &gates {
+        gate.metric_falls_to_zero("weir_peers_with_other_file")
+            .await;
+    }
+}
