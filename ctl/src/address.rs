@@ -23,7 +23,7 @@ impl Address {
 
 /// An invalid address, with a suggestion.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("expected unix:/PATH, https://HOST:PORT (`[grpc] tls`) or http://HOST:PORT{hint}")]
+#[error("expected unix:/PATH, https://HOST:PORT, or http://HOST:PORT for an insecure node{hint}")]
 pub(crate) struct AddressError {
     hint: String,
 }
@@ -90,7 +90,7 @@ mod tests {
     #[test]
     fn a_missing_scheme_is_suggested() {
         let said = |text: &str| text.parse::<Address>().unwrap_err().to_string();
-        assert!(said("edge:7946").ends_with(": try http://edge:7946, or https://edge:7946"));
+        assert!(said("edge:7946").ends_with(": try https://edge:7946"));
         assert!(said("[::1]:7946").ends_with("https://[::1]:7946"));
         assert!(said("edge").ends_with("http://HOST:PORT"));
         assert!(said("ftp://edge:7946").ends_with("http://HOST:PORT"));

@@ -98,9 +98,9 @@ pub(crate) enum ClientError {
          --secret-file, or with a certificate"
     )]
     PlainText(String),
-    /// A certificate file cannot be used.
+    /// The secret file or a certificate file cannot be used.
     #[error("{0}")]
-    Certificates(#[from] TlsError),
+    Certificates(String),
     /// The daemon cannot handle the request now.
     #[error("{0}; no change was confirmed, try again in a moment")]
     Unavailable(String),
@@ -287,6 +287,13 @@ pub(crate) fn cause(error: &anyhow::Error) -> String {
         Some(ClientError::Unavailable(reason)) => reason.clone(),
         Some(ClientError::TimedOut) => "the daemon did not answer in time".to_owned(),
         _ => format!("{error:#}"),
+    }
+}
+
+/// Keeps only the text, which contains that of the error's source.
+impl From<TlsError> for ClientError {
+    fn from(error: TlsError) -> Self {
+        Self::Certificates(error.to_string())
     }
 }
 

@@ -263,7 +263,7 @@ services:
   console:
     <<: *gate
     depends_on: *after-prepare
-    command: ["--config", "/etc/weir/console-gate.toml"]
+    command: ["--config", "/etc/weir/gate-console.toml"]
     stop_grace_period: 1s
     environment: { XDG_RUNTIME_DIR: /tmp, XDG_STATE_HOME: /tmp }
     tmpfs: [/tmp]

@@ -50,7 +50,8 @@ fn round(nodes: &mut [Node], change: impl Fn(&Node)) {
         node.wait_until_ready();
     }
     wait_until("the next round is safe", || {
-        status(&nodes[0])["security"]["is_settled"] == true
+        let is_settled = |node| status(node)["security"]["is_settled"] == true;
+        nodes.iter().all(is_settled)
     });
 }
 
@@ -139,6 +140,8 @@ fn a_new_secret_closes_a_new_fleet() {
     };
     remote("http", "key list").fails_with("https://");
     remote("https", "key list").fails_with("--secret-file");
+    let missing = remote("https", "key list --secret-file missing.secret");
+    assert_eq!(missing.errors.matches("missing.secret").count(), 1);
     remote("https", "key list --secret-file other/fleet.secret").fails_with("secret differs");
     remote("https", "ban 192.0.2.1 --for 1h --secret-file fleet.secret").text();
     let status = remote("https", "status --json --secret-file fleet.secret").json();
@@ -173,7 +176,11 @@ fn an_open_fleet_is_closed_and_changes_its_secret_host_by_host() {
         node.wait_until_ready();
     }
     fill(&nodes[1]);
-    weir(&nodes[0], &["status"]).expect(0, &["WARNING", "insecure", "weir secret new"]);
+    let warnings = status(&nodes[0])["warnings"].to_string();
+    assert!(
+        warnings.contains("insecure") && warnings.contains("weir secret new"),
+        "{warnings}"
+    );
     let mut hasty = prepare(&servers, "edge-3");
     hasty.restart();
     wait_until("a host that skips the first round stays outside", || {
@@ -185,7 +192,10 @@ fn an_open_fleet_is_closed_and_changes_its_secret_host_by_host() {
     round(&mut nodes, |node| {
         edit(node, "# secret_file", "secret_file")
     });
-    weir(&nodes[1], &["status"]).expect(0, &["next round is safe"]);
+    wait_until("the status says so, and passes", || {
+        let ran = weir(&nodes[1], &["status"]);
+        ran.code == Some(0) && ran.output.contains("next round is safe")
+    });
     assert_eq!(reachable(&servers, &owner, None)[1], owner.tree("/"));
     set_secret(&hasty, &[NEXT_SECRET]);
     hasty.restart();

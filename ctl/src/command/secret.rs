@@ -44,7 +44,9 @@ pub(super) fn run(cli: &Cli, Secret::New { file }: &Secret) -> anyhow::Result<Ex
             file: file.to_owned(),
         })?;
     } else {
-        println!("created {name}; copy it to every host of the fleet, and keep its mode 0600");
+        println!(
+            "created {name}; every host of a fleet needs the same secret, in a file with the mode 0600"
+        );
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -9,30 +9,31 @@ use weir_proto::admin::v1::AuditReply;
 pub(crate) struct Security {
     /// True if no running member is insecure, and no znode is open.
     is_closed: bool,
-    /// True if all running members have the same secret file, and ZooKeeper admits all its lines: the next round is safe.
+    /// True if the next round is safe: there is a leader, all running members have the same secret file, and ZooKeeper
+    /// admits all its lines.
     is_settled: bool,
     /// `None` if ZooKeeper could not be read.
     open_znodes: Option<u32>,
     insecure_members: Vec<String>,
 }
 
-impl From<&AuditReply> for Security {
-    fn from(reply: &AuditReply) -> Self {
+impl Security {
+    pub(crate) fn new(reply: &AuditReply, has_leader: bool) -> Self {
         Self {
             is_closed: reply.open_znodes == Some(0) && reply.insecure_members.is_empty(),
-            is_settled: is_settled(reply),
+            is_settled: is_settled(reply, has_leader),
             open_znodes: reply.open_znodes,
             insecure_members: reply.insecure_members.clone(),
         }
     }
 }
 
-fn is_settled(reply: &AuditReply) -> bool {
+fn is_settled(reply: &AuditReply, has_leader: bool) -> bool {
     let is_ready = match reply.insecure_members.is_empty() {
         true => reply.admits_members && reply.open_znodes == Some(0),
         false => reply.secrets > 0 && reply.open_znodes.is_some(),
     };
-    is_ready && reply.differing_members.is_empty()
+    has_leader && is_ready && reply.differing_members.is_empty()
 }
 
 /// Returns the problem of open znodes in a fleet that should have none.
@@ -53,16 +54,16 @@ pub(crate) fn problem(reply: &AuditReply) -> Option<String> {
 }
 
 /// Returns the warning about insecure members, or about a change of the secret that has not ended.
-pub(crate) fn warning(reply: &AuditReply) -> Option<String> {
+pub(crate) fn warning(reply: &AuditReply, has_leader: bool) -> Option<String> {
     let differing = join_names(&reply.differing_members);
     if let Some(insecure) = join_names(&reply.insecure_members) {
         let step = match differing {
             _ if reply.secrets == 0 => "run `weir secret new`, and give every host a copy of that file".to_owned(),
             Some(hosts) => format!("give {hosts} the secret file of this host, and this release"),
-            None if is_settled(reply) => {
+            None if is_settled(reply, has_leader) => {
                 "all running hosts have the secret, so the next round is safe: remove `insecure` host by host".to_owned()
             }
-            None => "the other hosts are unknown while ZooKeeper cannot be read".to_owned(),
+            None => "wait for ZooKeeper and a leader".to_owned(),
         };
         return Some(format!(
             "the fleet is insecure: callers without a secret can use {insecure}; {step}"
@@ -74,11 +75,9 @@ pub(crate) fn warning(reply: &AuditReply) -> Option<String> {
              them, before the next round"
         ));
     }
-    let state = match is_settled(reply) {
-        true => {
-            "all running hosts have the same file, so the next round is safe, in a world once each region says so"
-        }
-        false => "wait until the ACLs in ZooKeeper have followed",
+    let state = match is_settled(reply, has_leader) {
+        true => "all running hosts have the same file, so the next round is safe in this fleet",
+        false => "wait until a leader has corrected the ACLs in ZooKeeper",
     };
     (reply.secrets > 1).then(|| format!("the secret file has two lines; {state}"))
 }
@@ -99,7 +98,7 @@ mod tests {
                 "give edge-2 the secret",
             ),
             ((1, true, false, Some(9), false), true, "remove `insecure`"),
-            ((1, true, false, None, false), false, "unknown"),
+            ((1, true, false, None, false), false, "wait for ZooKeeper"),
             ((1, false, false, Some(9), false), false, "9 znodes"),
             ((1, false, false, Some(0), true), true, ""),
             (
@@ -118,8 +117,9 @@ mod tests {
                 open_example: String::new(),
                 admits_members,
             };
-            let lines = String::from_iter(problem(&reply).into_iter().chain(warning(&reply)));
-            assert_eq!(is_settled(&reply), is_safe, "{reply:?}");
+            let lines = String::from_iter(problem(&reply).into_iter().chain(warning(&reply, true)));
+            assert_eq!(is_settled(&reply, true), is_safe, "{reply:?}");
+            assert!(!is_settled(&reply, false));
             assert!(
                 lines.contains(said) && lines.is_empty() == said.is_empty(),
                 "{lines}"

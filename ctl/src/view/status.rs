@@ -177,9 +177,10 @@ impl Status {
 
     /// Adds the protection of the fleet, with its problem and its warning.
     pub(crate) fn add_audit(&mut self, reply: &v1::AuditReply) {
-        self.security = Some(reply.into());
+        let has_leader = self.leader.is_some();
+        self.security = Some(Security::new(reply, has_leader));
         self.problems.extend(security::problem(reply));
-        self.warnings.extend(security::warning(reply));
+        self.warnings.extend(security::warning(reply, has_leader));
     }
 }
 

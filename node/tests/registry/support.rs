@@ -45,9 +45,12 @@ pub(crate) fn curator(servers: &str) -> Process {
 
 /// Starts a client that uses Kazoo.
 pub(crate) fn kazoo(servers: &str) -> Process {
-    Process::spawn_piped(
-        Command::new("/usr/bin/python3").args([&format!("{CLIENTS}/znodes.py"), servers]),
-    )
+    let login = weir_testkit::login(weir_testkit::SECRET, "test");
+    Process::spawn_piped(Command::new("/usr/bin/python3").args([
+        &format!("{CLIENTS}/znodes.py"),
+        servers,
+        &login,
+    ]))
 }
 
 /// Returns a requests file with the service `orders`, followed by `more`.

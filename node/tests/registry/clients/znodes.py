@@ -9,7 +9,8 @@ from urllib.parse import quote
 from kazoo.client import KazooClient
 from kazoo.security import make_acl
 
-client = KazooClient(sys.argv[1], timeout=30, command_retry={"max_tries": -1, "max_delay": 1})
+retry = {"max_tries": -1, "max_delay": 1}
+client = KazooClient(sys.argv[1], timeout=30, command_retry=retry, auth_data=[("digest", sys.argv[2])])
 client.start(timeout=60)
 for line in sys.stdin:
     verb, path, *data = line.split()
