@@ -62,7 +62,7 @@ impl AddressError {
         let is_host_and_port = !text.contains('/') && completed.parse::<Address>().is_ok();
         Self {
             hint: if is_host_and_port {
-                format!(": try {completed}, or https://{text}")
+                format!(": try https://{text}")
             } else if text.parse::<weir_model::prefix::Prefix>().is_ok() {
                 ": this names a node; `weir tail` and `weir explain` take a client as --client"
                     .to_owned()

@@ -80,6 +80,7 @@ fn a_member_without_interfaces_leads_without_privileges() {
     let text = fs::read_to_string(&config).unwrap();
     fs::write(&config, text.replace("[\"eth0\"]", "[]")).unwrap();
     chown(host.directory.path(), Some(USER), Some(USER)).unwrap();
+    chown(host.path("fleet.secret"), Some(USER), Some(USER)).unwrap();
     let user = USER.to_string();
     let nobody = [
         "--reuid",

@@ -406,7 +406,7 @@ fn invalid_values_are_reported_with_advice() {
     for (text, expected) in [
         (
             top("colour = 1"),
-            "1:1: error: unknown key `colour`; known here: coordinator, fleet, interfaces, state_dir, node, admin, zookeeper, grpc, timing, xdp, http, locks, otlp, management",
+            "1:1: error: unknown key `colour`; known here: coordinator, fleet, interfaces, state_dir, secret_file, insecure, node, admin, zookeeper, grpc, timing, xdp, http, locks, otlp, management",
         ),
         (
             LEAST.replace("fleet", "flet"),
