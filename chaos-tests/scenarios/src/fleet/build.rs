@@ -42,7 +42,7 @@ pub struct Setup {
     pub has_gates: bool,
     /// Rule that the daemons break.
     pub broken_rule: Option<String>,
-    /// Daemon to begin with, if it is not this build's. The fleet then stays open until [`Fleet::close`].
+    /// Daemon to begin with, if it is not this build's. The fleet then stays open until it is closed.
     pub former_daemon: Option<PathBuf>,
 }
 
