@@ -23,7 +23,7 @@ impl Address {
 
 /// An invalid address, with a suggestion.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("expected unix:/PATH, https://HOST:PORT, or http://HOST:PORT for an insecure node{hint}")]
+#[error("expected unix:/PATH, https://HOST:PORT or, for an insecure node, http://HOST:PORT{hint}")]
 pub(crate) struct AddressError {
     hint: String,
 }
