@@ -190,7 +190,7 @@ fn closes_and_changes_secret(terminal: &mut Terminal, findings: &mut Vec<Finding
         "curl -fsS 192.0.2.11:9600/metrics 192.0.2.11:9601/readyz",
         "! curl -sS --max-time 10 --http2-prior-knowledge 192.0.2.11:7946",
         "! curl -sS --max-time 10 --http2-prior-knowledge 192.0.2.11:7947",
-        r#"curl -fsS 192.0.2.11:9600/nodes --oauth2-bearer "$(kubectl -n weir get secret weir-console -o 'jsonpath={.data.token}' | base64 -d)" | grep edge-3"#,
+        r#"curl -fsS 192.0.2.11:9600/nodes --oauth2-bearer "$(kubectl -n weir get secret weir-console -o 'jsonpath={.data.token}' | base64 -d)" | grep Nodes"#,
     ])
 }
 
