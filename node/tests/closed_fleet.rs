@@ -276,6 +276,68 @@ fn open_znodes_fail_the_status_until_the_next_leader_has_closed_them() {
 }
 
 #[test]
+fn a_correction_that_is_cut_off_goes_on_in_the_next_term() {
+    let (_server, servers) = zookeeper();
+    let mut node = prepare(&servers, "edge-1");
+    node.restart();
+    node.wait_until_ready();
+    node.stop();
+    let owner = Znodes::connect(&servers);
+    let stranger = Znodes::as_client(&servers, "/weir/test", None);
+    let mut attempts = 0..;
+    wait_until("the leader is killed in the middle of a correction", || {
+        // A correction takes a round trip for each level.
+        let mut deepest = format!("/open-{}", attempts.next().unwrap());
+        let mut chain = vec![(deepest.clone(), "")];
+        for _ in 0..200 {
+            deepest += "/a";
+            chain.push((deepest.clone(), ""));
+        }
+        owner.create_open(&chain);
+        node.restart();
+        wait_until("the correction has begun", || {
+            !stranger.may_write(&chain[0].0)
+        });
+        node.kill();
+        stranger.may_write(&deepest)
+    });
+    node.restart();
+    wait_until("the next term has closed all znodes", || {
+        status(&node)["security"]["is_closed"] == true
+    });
+    assert!(is_locked_out(&servers, &owner, None));
+}
+
+#[test]
+fn a_snapshot_from_before_a_change_opens_with_the_old_secret_as_second_line() {
+    let (mut server, servers) = zookeeper();
+    let mut nodes = [prepare(&servers, "edge-1")];
+    nodes[0].restart();
+    nodes[0].wait_until_ready();
+    fill(&nodes[0]);
+    let snapshot = server.copy_data().unwrap();
+    let change = |nodes: &mut [Node]| {
+        round(nodes, |node| set_secret(node, &[NEXT_SECRET, SECRET]));
+        round(nodes, |node| set_secret(node, &[NEXT_SECRET]));
+    };
+    change(&mut nodes);
+
+    server.restart_from(&snapshot).unwrap();
+    wait_until("the running host names the remedy", || {
+        let obstacle = &status(&nodes[0])["zookeeper"]["obstacle"];
+        obstacle.to_string().contains("second line")
+    });
+    change(&mut nodes);
+    weir(&nodes[0], &["history", "--document", "requests"]).text();
+    let owner = Znodes::as_client(&servers, "/weir/test", Some(&login(NEXT_SECRET, "test")));
+    assert!(is_locked_out(
+        &servers,
+        &owner,
+        Some(&login(SECRET, "test"))
+    ));
+}
+
+#[test]
 fn a_closed_fleet_changes_to_a_password_of_its_own_and_then_to_another() {
     let (_server, servers) = zookeeper();
     let mut nodes = ["edge-1", "edge-2"].map(|name| prepare(&servers, name));

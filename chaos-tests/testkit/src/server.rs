@@ -5,7 +5,7 @@ use std::{
     io::{self, BufRead, Read, Write},
     net::{Ipv4Addr, Shutdown, TcpStream},
     ops::Range,
-    path::Path,
+    path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     sync::atomic::{AtomicU32, Ordering},
     thread,
@@ -184,6 +184,34 @@ impl ZooKeeperServer {
         self.restart()
     }
 
+    /// Restarts the server, and returns a copy of its snapshots and logs.
+    ///
+    /// # Errors
+    ///
+    /// See [`ZooKeeperServer::start`].
+    pub fn copy_data(&mut self) -> io::Result<TempDir> {
+        self.kill();
+        let copy = TempDir::with_prefix("weir-snapshot-")?;
+        copy_files(&self.snapshots(), copy.path())?;
+        self.restart().map(|()| copy)
+    }
+
+    /// Like [`ZooKeeperServer::restart`], but with the data of [`ZooKeeperServer::copy_data`].
+    ///
+    /// # Errors
+    ///
+    /// See [`ZooKeeperServer::start`].
+    pub fn restart_from(&mut self, copy: &TempDir) -> io::Result<()> {
+        self.kill();
+        fs::remove_dir_all(self.snapshots())?;
+        copy_files(copy.path(), &self.snapshots())?;
+        self.restart()
+    }
+
+    fn snapshots(&self) -> PathBuf {
+        self.directory.path().join("data/version-2")
+    }
+
     /// Kills the server at once, as a crash would.
     pub fn kill(&mut self) {
         if let Some(mut process) = self.process.take() {
@@ -293,6 +321,15 @@ impl Drop for ZooKeeperServer {
     fn drop(&mut self) {
         self.kill();
     }
+}
+
+fn copy_files(from: &Path, to: &Path) -> io::Result<()> {
+    fs::create_dir_all(to)?;
+    for file in fs::read_dir(from)? {
+        let file = file?;
+        fs::copy(file.path(), to.join(file.file_name()))?;
+    }
+    Ok(())
 }
 
 /// Returns a loopback port that is free now, and that no other call of this process has returned lately.
