@@ -1,6 +1,6 @@
 //! The client's side.
 
-use std::{future::ready, io};
+use std::io;
 
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
@@ -28,39 +28,19 @@ pub async fn connect(
     if security.credentials().is_none() {
         return endpoint.connect().await;
     }
-    let uri = endpoint.uri().clone();
-    connect_through(move || dial_uri(uri.clone()), endpoint, security, expected).await
-}
-
-/// Like [`connect`], over streams that `open` returns. If TLS is optional and the peer does not speak it, a second
-/// stream carries plain text.
-///
-/// # Errors
-///
-/// If the peer is unreachable, or is not the `expected` one.
-pub async fn connect_through<S, F>(
-    open: impl Fn() -> F + Clone + Send + 'static,
-    endpoint: &Endpoint,
-    security: &Security,
-    expected: Expected,
-) -> Result<Channel, Error>
-where
-    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    F: Future<Output = io::Result<S>> + Send + 'static,
-{
     let security = security.clone();
-    let connector = service_fn(move |_| {
-        let open = open.clone();
+    let connector = service_fn(move |uri: Uri| {
         let security = security.clone();
         async move {
-            let (stream, _) = secure(open, &security, expected).await?;
+            let (stream, _) = secure(|| dial_uri(uri.clone()), &security, expected).await?;
             io::Result::Ok(TokioIo::new(stream))
         }
     });
     endpoint.connect_with_connector(connector).await
 }
 
-/// Opens a stream as [`connect_through`] does. Returns it, and true if the peer has shown a certificate.
+/// Returns a stream from `open`, and true if the peer has shown a certificate on it. If TLS is optional and the peer does
+/// not speak it, a second stream carries plain text.
 ///
 /// # Errors
 ///
@@ -98,28 +78,18 @@ pub async fn connect_over(
     expected: Expected,
 ) -> Result<Channel, Error> {
     let mut stream = Some(stream);
-    let mut take = move || {
-        stream
-            .take()
-            .ok_or(io::Error::from(io::ErrorKind::NotConnected))
-    };
-    match security.credentials().cloned() {
-        None => {
-            let connector = service_fn(move |_| ready(take().map(TokioIo::new)));
-            endpoint.connect_with_connector(connector).await
+    let credentials = security.credentials().cloned();
+    let connector = service_fn(move |_| {
+        let (stream, credentials) = (stream.take(), credentials.clone());
+        async move {
+            let stream = stream.ok_or(io::ErrorKind::NotConnected)?;
+            io::Result::Ok(TokioIo::new(match credentials {
+                Some(credentials) => Either::Left(handshake(stream, &credentials, expected).await?),
+                None => Either::Right(stream),
+            }))
         }
-        Some(credentials) => {
-            let connector = service_fn(move |_| {
-                let (stream, credentials) = (take(), credentials.clone());
-                async move {
-                    handshake(stream?, &credentials, expected)
-                        .await
-                        .map(TokioIo::new)
-                }
-            });
-            endpoint.connect_with_connector(connector).await
-        }
-    }
+    });
+    endpoint.connect_with_connector(connector).await
 }
 
 /// Makes a handshake with a gRPC server, and waits for its first byte.

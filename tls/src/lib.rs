@@ -36,7 +36,7 @@ pub use accept::{
     Bounds, Connection, HANDSHAKE_TIMEOUT, MAX_CONNECTIONS, MAX_CONNECTIONS_PER_CERTIFICATE,
     MAX_HANDSHAKES_PER_ADDRESS, Peer, accept,
 };
-pub use connect::{connect, connect_over, connect_through, probe, requires_tls, secure};
+pub use connect::{connect, connect_over, probe, requires_tls, secure};
 pub use credentials::{Credentials, TlsFiles};
 pub use derived::DerivedCertificate;
 pub use dial::{dial, dial_addresses, first_of};

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use zookeeper_client::{Acl, AuthId, Client, Error, Permission};
 
-use crate::zookeeper::login::DERIVED_USER;
+use crate::zookeeper::{have_same_entries, login::DERIVED_USER};
 
 /// Gives the credentials of the fleet's root to a directory and its parents, if a derived password has created them. They
 /// would otherwise admit no host after a change of the secret.
@@ -24,8 +24,7 @@ pub(super) async fn follow_root(client: &Client, root: &str, directory: &str) ->
             && acl
                 .iter()
                 .all(|entry| is_derived(entry) || wanted.contains(entry));
-        let is_right = acl.len() == wanted.len() && wanted.iter().all(|entry| acl.contains(entry));
-        if is_own && !is_right {
+        if is_own && !have_same_entries(&acl, &wanted) {
             client.set_acl(path, &wanted, Some(stat.aversion)).await?;
         }
     }

@@ -97,6 +97,7 @@ pub use roster::RosterError;
 pub use safeguards::Safeguards;
 pub use settings::{FLEET_NAME_MAX, SESSION_TIMEOUT_DEFAULT, Settings, SettingsError};
 
+pub(crate) use acls::have_same_entries;
 pub(crate) use link::{RETRY_PAUSE, SharedSession, read_all};
 pub(crate) use outcome::{FailureLog, explain, is_definite_no};
 pub(crate) use path::{live as live_path, member as member_path};

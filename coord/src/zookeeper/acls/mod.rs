@@ -11,3 +11,4 @@ mod tree;
 pub(super) use audit::Auditor;
 pub use audit::{Audit, Findings};
 pub(super) use correction::keep_closed;
+pub(crate) use tree::have_same_entries;

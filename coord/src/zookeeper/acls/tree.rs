@@ -23,6 +23,11 @@ pub(super) fn is_for_strangers(entry: &Acl) -> bool {
     matches!(entry.scheme(), "world" | "ip")
 }
 
+/// Returns true if two ACLs differ at most in their order.
+pub(crate) fn have_same_entries(acl: &[Acl], other: &[Acl]) -> bool {
+    acl.len() == other.len() && other.iter().all(|entry| acl.contains(entry))
+}
+
 impl Znode {
     /// Returns true if a stranger can change it, or can read more than a lock. One that does not admit this host belongs
     /// to a stranger.
@@ -44,8 +49,7 @@ impl Znode {
         let mut wanted = common.to_vec();
         wanted.extend(self.is_of_lock().then_some(readers));
         let acl = self.acl.as_deref().unwrap_or_default();
-        let is_right = acl.len() == wanted.len() && wanted.iter().all(|entry| acl.contains(entry));
-        (!is_right).then_some(wanted)
+        (!have_same_entries(acl, &wanted)).then_some(wanted)
     }
 
     /// Returns the entries of its ACL that need credentials.
