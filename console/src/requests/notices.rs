@@ -32,6 +32,9 @@ impl View {
             @for problem in figures.gates.iter().flat_map(|gate| &gate.differing_files) {
                 p.notice.bad { (weir_model::names::printable(problem)) "." }
             }
+            @for warning in figures.gates.iter().flat_map(|gate| &gate.unreached_peers) {
+                p.notice { (weir_model::names::printable(warning)) "." }
+            }
             @match (self.host, &problems[..]) {
                 (_, []) => {},
                 (Host::Gate, [problem, ..]) => p.notice.bad { "The gate is not ready: " (text(problem)) "." },

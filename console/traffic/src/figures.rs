@@ -75,6 +75,9 @@ pub struct Gate {
     /// A problem for each file of keys or overrides that differs from that of a peer.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub differing_files: Vec<String>,
+    /// A warning for each listed peer that it cannot reach.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unreached_peers: Vec<String>,
     /// The reason why it cannot write its usage records, with the name of their file.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub usage_problem: Option<String>,

@@ -133,7 +133,11 @@ fn of_gate(cli: &Cli, gates: &Gates) -> anyhow::Result<ExitCode> {
             .chain(gate.differing_files.iter().cloned())
             .chain(usage::of_gates(gates.figures()))
             .collect(),
-        warnings: failing_endpoints(gates.figures()),
+        warnings: [
+            gate.unreached_peers.clone(),
+            failing_endpoints(gates.figures()),
+        ]
+        .concat(),
         ..Status::from(v1::StatusReply::default())
     };
     if cli.json {

@@ -234,6 +234,12 @@ impl Counting {
         self.hub().peers_with_other_file(name, digest)
     }
 
+    /// Returns the listed peers that this server cannot reach, each with the reason.
+    #[must_use]
+    pub fn unreached_peers(&self) -> Vec<(SocketAddr, String)> {
+        self.hub().unreached.borrow().clone()
+    }
+
     /// Returns true from the time when this server first reached the owners. It stays true without a lease, since
     /// all gates of a fleet may lose theirs at once.
     #[must_use]

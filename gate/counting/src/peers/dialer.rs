@@ -30,6 +30,8 @@ pub(super) struct Dialer {
 struct Attempts {
     /// The server that the last one has reached.
     member: Option<GateId>,
+    /// The reason why it has reached none, if the address is listed.
+    failure: Option<String>,
     failures: Failures,
 }
 
@@ -125,11 +127,15 @@ impl Dialer {
         for ((address, expected), result) in targets.into_iter().zip(results) {
             let attempts = self.results.entry(address).or_default();
             attempts.member = result.as_ref().ok().copied();
+            attempts.failure = result.clone().err().filter(|_| expected.is_none());
             // A server that has left the list and all others needs no warning.
             if expected.is_none_or(|member| present.contains_key(&member)) {
                 attempts.failures.note(address, result.err());
             }
         }
+        let unreached = (self.results.iter())
+            .filter_map(|(&address, attempts)| Some((address, attempts.failure.clone()?)));
+        self.links.hub().unreached.send_replace(unreached.collect());
     }
 
     fn is_linked(&self, address: &SocketAddr) -> bool {

@@ -11,7 +11,7 @@ use std::{
 };
 
 use tokio::{
-    sync::{Notify, oneshot},
+    sync::{Notify, oneshot, watch},
     time::{sleep, timeout},
 };
 use tracing::warn;
@@ -77,6 +77,8 @@ pub(crate) struct Hub {
     pub(super) redial: Notify,
     /// Wakes the tasks that keep the links of a fleet, when one has ended.
     pub(super) unlinked: Notify,
+    /// The listed addresses at which the last attempt has failed, each with the reason.
+    pub(crate) unreached: watch::Sender<Vec<(SocketAddr, String)>>,
 }
 
 /// Invariant: the engine has a link to exactly the members in `links`.
@@ -131,6 +133,7 @@ impl Hub {
             report: Notify::new(),
             redial: Notify::new(),
             unlinked: Notify::new(),
+            unreached: watch::Sender::default(),
         }
     }
 

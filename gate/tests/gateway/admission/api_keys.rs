@@ -129,13 +129,7 @@ async fn gates_with_peers_report_files_of_keys_that_differ() {
         gate.logs("edge.keys differs from the file of the gate at 127.")
             .await;
         assert_eq!(gate.metric("weir_peers_with_other_file").await, 1.0);
-        let status = std::process::Command::new(weir_testkit::program("weir"))
-            .args(["status", "--address"])
-            .arg(gate.directory().join("weir-gate.sock"))
-            .output()
-            .unwrap();
-        assert_eq!(status.status.code(), Some(1));
-        assert!(String::from_utf8_lossy(&status.stdout).contains("edge.keys differs"));
+        gate.status().expect(1, &["edge.keys differs"]);
     }
 
     gates[1].write("edge.keys", &(line("k2", 2) + &line("k1", 2)));

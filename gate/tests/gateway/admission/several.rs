@@ -139,3 +139,31 @@ async fn three_gates_hold_five_of_ten_requests_for_wait() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn the_status_names_a_peer_with_another_secret_until_it_has_the_same() {
+    let backend = Backend::echo().await;
+    let with_secret = |gate: Gate, letter: &str| {
+        let file = gate.write("peers.secret", &letter.repeat(32));
+        gate.with("WEIR_SECRET_FILE", file.display()).start()
+    };
+    let [one, other] = Gate::several(&backend.requests(SLOTS));
+    let gates = [with_secret(one, "a").await, with_secret(other, "b").await];
+    for gate in &gates {
+        until("the status names the cause", async || {
+            gate.status().output.contains("the secret differs")
+        })
+        .await;
+        gate.status()
+            .expect(0, &["cannot reach the peer at 127.", "the secret differs"]);
+    }
+    gates[1].write("peers.secret", &"a".repeat(32));
+    gates[1].reload().await;
+    for gate in &gates {
+        until("the warning has ended", async || {
+            let status = gate.status();
+            status.code == Some(0) && !status.output.contains("cannot reach")
+        })
+        .await;
+    }
+}

@@ -14,7 +14,7 @@ use nix::{
 };
 use serde_json::Value;
 use tempfile::TempDir;
-use weir_testkit::{FleetGate, GateLauncher, wait_until};
+use weir_testkit::{FleetGate, GateLauncher, Ran, program, wait_until};
 
 use super::{
     client::{Body, Client, Reply, get},
@@ -226,6 +226,13 @@ impl Gate {
     }
 
     /// Sends a signal to the newest process that serves.
+    /// Runs `weir status` against this gate.
+    pub(crate) fn status(&self) -> Ran {
+        let mut weir = Command::new(program("weir"));
+        let socket = self.directory().join("weir-gate.sock");
+        Ran::of(weir.args(["status", "--address"]).arg(socket))
+    }
+
     pub(crate) fn signal(&self, signal: Signal) {
         kill(*self.pids().last().unwrap(), signal).unwrap();
     }
