@@ -166,7 +166,7 @@ impl RunningGate {
             gate.differing_files = self.peer_files.problems();
             let peers = self.counting.unreached_peers().into_iter();
             gate.unreached_peers = Vec::from_iter(peers.map(|(address, reason)| {
-                format!("the gate cannot reach the peer at {address}, which may admit whole limits by itself: {reason}")
+                format!("{address} is a listed peer that this gate cannot reach, so it may admit whole limits by itself: {reason}")
             }));
             let usage = self.gateway.admission().usage();
             gate.usage_problem = usage.and_then(|usage| usage.problem());

@@ -154,8 +154,13 @@ async fn the_status_names_a_peer_with_another_secret_until_it_has_the_same() {
             gate.status().output.contains("the secret differs")
         })
         .await;
-        gate.status()
-            .expect(0, &["cannot reach the peer at 127.", "the secret differs"]);
+        gate.status().expect(
+            0,
+            &[
+                "is a listed peer that this gate cannot reach",
+                "the secret differs",
+            ],
+        );
     }
     gates[1].write("peers.secret", &"a".repeat(32));
     gates[1].reload().await;
