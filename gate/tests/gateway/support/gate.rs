@@ -225,7 +225,6 @@ impl Gate {
         self
     }
 
-    /// Sends a signal to the newest process that serves.
     /// Runs `weir status` against this gate.
     pub(crate) fn status(&self) -> Ran {
         let mut weir = Command::new(program("weir"));
@@ -233,6 +232,7 @@ impl Gate {
         Ran::of(weir.args(["status", "--address"]).arg(socket))
     }
 
+    /// Sends a signal to the newest process that serves.
     pub(crate) fn signal(&self, signal: Signal) {
         kill(*self.pids().last().unwrap(), signal).unwrap();
     }
