@@ -6,7 +6,7 @@ use weir_testkit::Schema;
 const DEPLOY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy");
 
 fn node_schema() -> Schema {
-    Schema::parse("node", include_str!("../../model/schemas/node.json"))
+    Schema::parse("node", include_str!("../../lib/model/schemas/node.json"))
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Comparisons of a JSON Schema in `model/schemas` with its reader, the shipped examples and the manual.
+//! Comparisons of a JSON Schema in `lib/model/schemas` with its reader, the shipped examples and the manual.
 //!
 //! Readers have no list of their keys, but their messages name what they expect. So each key gets wrong values.
 //! Callers name all files, since `cargo xtask check` finds the inputs of a test by the paths in its source.

@@ -6,7 +6,7 @@ use weir_testkit::World;
 
 use crate::requests::support::{weir_in, with_file};
 
-const REGIONS: &str = include_str!("../../../model/language/tests/fixtures/regions.toml");
+const REGIONS: &str = include_str!("../../../lib/model/language/tests/fixtures/regions.toml");
 
 const REQUESTS: &str = "version = 2
 [[action]]

@@ -5,7 +5,7 @@ use weir_testkit::{Node, Options, ZooKeeperServer, wait_until};
 
 use super::support::{old_daemon, weir, weir_in, with_file};
 
-const LOGIN: &str = include_str!("../../../model/language/tests/fixtures/login.toml");
+const LOGIN: &str = include_str!("../../../lib/model/language/tests/fixtures/login.toml");
 const REQUESTS: &str = "version = 1\n\
     [[service]]\nname = \"login\"\nendpoints = [\"http://127.0.0.1:1\"]\n\
     [[service]]\nname = \"login-v2\"\nendpoints = [\"http://127.0.0.1:2\"]\n\

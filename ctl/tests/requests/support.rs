@@ -13,7 +13,7 @@ use weir_testkit::{
     Gate, Node, Ran, Registration, ZooKeeperServer, http::Connection, program, wait_until,
 };
 
-pub(crate) const EDGE: &str = include_str!("../../../model/language/tests/fixtures/edge.toml");
+pub(crate) const EDGE: &str = include_str!("../../../lib/model/language/tests/fixtures/edge.toml");
 
 /// Runs `weir` in a directory, without a fleet.
 pub(crate) fn weir_in(directory: &Path, words: &str) -> Ran {

@@ -14,7 +14,7 @@ mod corpus;
     unreachable_pub,
     reason = "the tests of `weir-bucket` use the rest"
 )]
-#[path = "../../../bucket/tests/support/random.rs"]
+#[path = "../../../lib/bucket/tests/support/random.rs"]
 mod random;
 
 mod kernel_arms;

@@ -6,7 +6,7 @@ use weir_testkit::Schema;
 const DEPLOY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy");
 
 fn gate_schema() -> Schema {
-    Schema::parse("gate", include_str!("../../../model/schemas/gate.json"))
+    Schema::parse("gate", include_str!("../../../lib/model/schemas/gate.json"))
 }
 
 #[test]

@@ -130,7 +130,7 @@ fn a_change_selects_its_nearest_suite_first_and_no_unrelated_one() {
             SIMULATOR,
         ),
         (
-            "bucket/tests/support/table.rs",
+            "lib/bucket/tests/support/table.rs",
             LOADER,
             "weir-bucket: tests in bucket",
             "weir-node: daemon",

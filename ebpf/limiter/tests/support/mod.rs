@@ -2,7 +2,7 @@
 #![allow(missing_docs, unreachable_pub)]
 
 #[allow(dead_code, reason = "the tests of `weir-bucket` use the rest")]
-#[path = "../../../../bucket/tests/support/mod.rs"]
+#[path = "../../../../lib/bucket/tests/support/mod.rs"]
 mod bucket;
 pub mod corpus;
 mod direct_steps;

@@ -13,7 +13,7 @@ pub mod host;
 mod index;
 pub mod peer;
 #[allow(dead_code, reason = "the tests of `weir-bucket` use the rest")]
-#[path = "../../../../bucket/tests/support/table.rs"]
+#[path = "../../../../lib/bucket/tests/support/table.rs"]
 mod table;
 pub mod upgrade;
 

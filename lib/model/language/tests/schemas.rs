@@ -3,7 +3,7 @@
 use weir_language::requests::{self, Scope};
 use weir_testkit::Schema;
 
-const DEPLOY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy");
+const DEPLOY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../deploy");
 
 fn packets_schema() -> Schema {
     Schema::parse("packets", include_str!("../../schemas/packets.json"))

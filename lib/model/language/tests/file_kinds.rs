@@ -19,13 +19,13 @@ const SAMPLES: [(&str, FileKind); 27] = [
     ("[[route]]\n[http]\n[zookeeper]", FileKind::Requests),
     ("[experiment]\nname = 'a", FileKind::Experiment),
     (
-        include_str!("../../../deploy/examples/node.toml"),
+        include_str!("../../../../deploy/examples/node.toml"),
         FileKind::Node,
     ),
     ("fleet = 'edge'\n[http]", FileKind::Node),
     ("interfaces = [\n'eth0']", FileKind::Node),
     (
-        include_str!("../../../deploy/examples/gate.toml"),
+        include_str!("../../../../deploy/examples/gate.toml"),
         FileKind::Gate,
     ),
     ("[http]\nlisten = '192.0.2.1:80'", FileKind::Gate),

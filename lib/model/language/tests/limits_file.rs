@@ -75,9 +75,9 @@ fn defaults_match_the_documentation() {
 #[test]
 fn typical_files_cause_no_warnings() {
     for text in [
-        include_str!("../../../deploy/examples/limits.toml"),
-        include_str!("../../../deploy/compose/config/limits.toml"),
-        include_str!("../../../deploy/examples/one-host/limits.toml"),
+        include_str!("../../../../deploy/examples/limits.toml"),
+        include_str!("../../../../deploy/compose/config/limits.toml"),
+        include_str!("../../../../deploy/examples/one-host/limits.toml"),
         include_str!("fixtures/fleet.toml"),
         include_str!("fixtures/demo.toml"),
     ] {
@@ -88,8 +88,8 @@ fn typical_files_cause_no_warnings() {
 #[test]
 fn examples_of_fleets_have_no_errors() {
     for text in [
-        include_str!("../../../deploy/examples/five-hosts/limits.toml"),
-        include_str!("../../../deploy/examples/fifty-hosts/limits.toml"),
+        include_str!("../../../../deploy/examples/five-hosts/limits.toml"),
+        include_str!("../../../../deploy/examples/fifty-hosts/limits.toml"),
     ] {
         assert!(weir_language::check(text).value.is_some(), "{text}");
     }
