@@ -40,7 +40,6 @@ impl Embedded {
                 term: EMBEDDED_TERM,
                 ..TermRecord::NO_LEADER
             },
-            adopted: None,
             members: vec![MemberRecord {
                 node,
                 name: name.to_owned(),

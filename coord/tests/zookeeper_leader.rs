@@ -1,6 +1,6 @@
 //! Terms and a leader's writes, with a real server and an unreliable network.
 
-use weir_coord::zookeeper::{Event, Refusal, RosterError, TakeOverFailure};
+use weir_coord::zookeeper::{Event, RosterError, TakeOverFailure};
 use weir_coord_core::{
     member::TakeOver,
     record::{MemberRecord, StoreOutcome},
@@ -10,8 +10,8 @@ use weir_testkit::{Fault, Proxy, request};
 use zookeeper_client::Client;
 
 use crate::support::{
-    self, DEADLINE, Node, SESSION, SHORT_SESSION, candidates, envelope, id, member, observer,
-    server, settings, stored_term, take_over, until,
+    self, DEADLINE, Node, SESSION, SHORT_SESSION, candidates, id, member, observer, server,
+    settings, stored_term, take_over, until,
 };
 
 #[tokio::test]
@@ -67,18 +67,13 @@ async fn a_replaced_leader_is_fenced_and_its_successor_reads_its_records() {
     old.until_event(Event::Standing).await;
     let term = old.take_over(0).await.term;
     assert_eq!(old.admit(member(1)).await, StoreOutcome::Committed);
-    // Leaders of earlier versions could store their grants.
-    let grants = envelope(term, 2, 3);
-    let data = serde_json::to_vec(&grants).unwrap();
     let observer = observer(&server).await;
-    support::overwrite(&observer, "/envelope", &data).await;
 
     let mut new = Node::spawn(2, settings(&server.connect_string(), SESSION));
     new.until_not_standing().await;
     new.zookeeper.take_over(support::take_over(2, 0)).unwrap();
     let (record, inherited) = new.taken_over().await;
     assert_eq!(record.term, term.next());
-    assert_eq!(inherited.envelope, Some(grants));
     assert_eq!(inherited.roster.members, [member(1)]);
 
     assert_eq!(old.admit(member(2)).await, StoreOutcome::Fenced);
@@ -204,22 +199,6 @@ async fn a_paused_server_delays_requests_without_loss() {
     node.zookeeper.admit(member(1)).unwrap();
     server.resume().unwrap();
     assert_eq!(node.admitted(member(1)).await, StoreOutcome::Committed);
-}
-
-#[tokio::test]
-async fn a_malformed_envelope_prevents_a_take_over() {
-    let server = server();
-    let mut node = Node::spawn(1, settings(&server.connect_string(), SESSION));
-    node.until_event(Event::Standing).await;
-    let observer = observer(&server).await;
-    support::overwrite(&observer, "/envelope", b"{\"term\":").await;
-    node.zookeeper.take_over(support::take_over(1, 0)).unwrap();
-    let reason = node.take_over_failed().await;
-    let TakeOverFailure::Refused(Refusal::Malformed { znode, .. }) = reason else {
-        panic!("{reason}");
-    };
-    assert_eq!(znode, "/envelope");
-    assert_eq!(node.admit(member(1)).await, StoreOutcome::Fenced);
 }
 
 #[tokio::test]

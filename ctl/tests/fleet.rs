@@ -579,9 +579,9 @@ fn settings_of_bans_have_their_own_heading_in_the_text() {
 }
 
 #[test]
-fn blocks_are_named_also_if_the_daemon_is_older() {
+fn blocks_are_named() {
     let daemon = Daemon::start();
-    for (block, is_block) in [(Some(true), true), (None, true), (Some(false), false)] {
+    for (block, is_block) in [(Some(true), true), (Some(false), false)] {
         daemon.reply(|replies| {
             replies.status.limits[0].block = block;
             replies.status.limits[0].budget = 0.0;

@@ -1,14 +1,13 @@
 # The packet limits file: `--set-file limits=limits.toml`. Every installation, upgrade and rollback applies it.
 # With "" the chart applies none, and you run `weir apply`. Pods may be unready until then.
-# Begin your own file with `version = 2`. The placeholder has no entries on which its format could have an effect.
 limits: |
   # This placeholder never replaces a file that has limits.
-  version = 1
+  version = 2
 
 # The requests file, for the gates: `--set-file requests=edge.toml`. The same holds for it.
 requests: |
   # This placeholder never replaces a file that has routes.
-  version = 1
+  version = 2
   route   = []
 
 # The leader removes a host that has been silent for this long, unless `limits` has a `forget_after` of its own.

@@ -1,4 +1,4 @@
-//! The version that a daemon registers with: `0.1.0+8cd2a4ac51f0`.
+//! The version that a daemon registers with: `0.8.0+8cd2a4ac51f0`.
 
 /// Number of digits by which a commit is shown.
 const DIGITS: usize = 12;

@@ -220,7 +220,6 @@ async fn the_page_about_requests_adds_up_all_gates_and_follows_them() {
         let parts = json!([
             "4.07k",
             "2 of 4",
-            "A host has an older release",
             "20 requests/s\t4.06k\t3.88k\t183",
             "no_credential 5,400",
             "http://192.0.2.22:8080 is out at 1 of 3 gates",

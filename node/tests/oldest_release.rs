@@ -26,7 +26,7 @@ fn a_daemon_joins_no_fleet_with_an_older_one_but_stays_when_one_comes() {
     let znodes = Znodes::connect(&servers);
     let [first, mut second] = Node::fleet(&servers);
     // Release 0.7.0 has the level of 0.8.0, so only the version counts.
-    let old = Registration::create(&servers, OLD_ID, "edge-old", 17);
+    let old = Registration::create(&servers, OLD_ID, "edge-old");
     for node in [&first, &second] {
         wait_until("the status names the old daemon", || {
             status(node).output.contains(OLD_DAEMON)
@@ -46,7 +46,7 @@ fn a_daemon_joins_no_fleet_with_an_older_one_but_stays_when_one_comes() {
 
     // The host's own earlier daemon is no obstacle, although its registration has outlasted it.
     let id = second.id.to_string();
-    let own = Registration::create(&servers, &id, "node-2", 17);
+    let own = Registration::create(&servers, &id, "node-2");
     second.restart();
     wait_until("the daemon has reached its registration", || {
         second.log().contains("another host is registered")
@@ -63,7 +63,7 @@ fn a_new_session_beside_an_older_daemon_ends_no_daemon() {
     let [node] = Node::fleet(&servers);
     let pid = nix::unistd::Pid::from_raw(node.process_id().cast_signed());
     let signal = |signal| nix::sys::signal::kill(pid, signal).unwrap();
-    let _old = Registration::create(&servers, OLD_ID, "edge-old", 17);
+    let _old = Registration::create(&servers, OLD_ID, "edge-old");
     let znodes = Znodes::connect(&servers);
     let is_registered = || znodes.read(&format!("/live/{}", node.id)).is_some();
     signal(weir_testkit::Signal::SIGSTOP);

@@ -20,7 +20,7 @@ pub mod v1 {
 pub const MAX_REPLY_BYTES: usize = 64 << 20;
 
 /// Metadata key with the name or identity of the member that is to answer one of the [`MEMBER_CALLS`]. The response
-/// has the key too, unless the node is too old for it and has answered itself.
+/// has the key too, unless the node has release 0.8.0 and has answered itself.
 pub const MEMBER_KEY: &str = "weir-member-bin";
 /// The calls of `Admin` whose replies have data of the answering node.
 pub const MEMBER_CALLS: [&str; 6] = ["Status", "Limits", "Overview", "Nodes", "Explain", "Demand"];
@@ -46,26 +46,6 @@ impl v1::StatusReply {
         self.zookeeper.as_ref().is_some_and(|one| !one.connected)
     }
 }
-
-/// Adds `is_block` to messages about a limit, each with the field of its budget.
-macro_rules! is_block {
-    ($($message:ty => $budget:ident),*) => {
-        $(impl $message {
-            /// Returns true if the limit has `block = true`. Older daemons show that only by a budget of 0, which no
-            /// `rate` can express.
-            #[must_use]
-            pub fn is_block(&self) -> bool {
-                self.block.unwrap_or(self.$budget == 0.0)
-            }
-        })*
-    };
-}
-is_block!(
-    v1::LimitStatus => budget,
-    v1::LimitRow => rate,
-    v1::NodeLimit => rate,
-    v1::ExplainedLimit => budget
-);
 
 impl From<ApiKey> for v1::ApiKey {
     fn from(key: ApiKey) -> Self {

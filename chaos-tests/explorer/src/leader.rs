@@ -84,7 +84,6 @@ impl LeaderState {
         let term_start = TermStart {
             node: record.leader.unwrap_or_else(|| node(index)),
             record: record.clone(),
-            adopted: None,
             members,
             policy: (policy, scope.policy(index_of_version(policy))),
             // The policies of a scope have no keys, so there is room for all members.

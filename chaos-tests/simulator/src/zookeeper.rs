@@ -278,7 +278,6 @@ impl ZooKeeper {
             }
             Request::Inherit { record } => {
                 let inherited = Inherited {
-                    envelope: None,
                     roster: self.roster.clone(),
                     in_force: self.in_force,
                     partitions: self.partitions.as_deref().cloned(),

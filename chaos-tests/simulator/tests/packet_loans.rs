@@ -6,20 +6,12 @@ use weir_sim::{
     mutations::find_defect,
     regions::packet_loans::{
         directed::{
-            beside_dead_borrower, beside_old_region, beside_one_way_link, kept_by_borrower,
-            lender_loses_zookeeper, scenario,
+            beside_dead_borrower, beside_one_way_link, kept_by_borrower, lender_loses_zookeeper,
+            scenario,
         },
         figures::LoanFigures,
     },
 };
-
-fn assert_parts(found: &[f64], expected: [f64; 3]) {
-    let is_close = found
-        .iter()
-        .zip(expected)
-        .all(|(found, expected)| (found - expected).abs() < 0.015);
-    assert!(is_close, "{found:?}, expected {expected:?}");
-}
 
 #[test]
 fn the_budget_follows_its_traffic() {
@@ -72,12 +64,6 @@ fn the_death_of_a_borrowing_leader_costs_the_other_hosts_nothing() {
         let admitted = beside_dead_borrower(seed);
         assert!(admitted > 0.998, "seed {seed}: {admitted}");
     }
-}
-
-#[test]
-fn a_region_of_an_older_release_has_its_fixed_portion() {
-    assert_parts(&beside_old_region(1, 2), [0.0, 0.0, 0.25]);
-    assert_parts(&beside_old_region(1, 1), [0.0, 0.75, 0.0]);
 }
 
 #[test]

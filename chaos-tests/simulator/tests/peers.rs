@@ -59,13 +59,6 @@ fn failures_stay_within_their_bounds() {
     assert_eq!(unplayed, []);
 }
 
-/// Returns three servers that act as those of a release without copies.
-fn without_copies(seed: u64) -> Network {
-    let mut network = Network::new(seed, 0);
-    network.keeps_copies = false;
-    with_three_servers(network)
-}
-
 fn with_three_servers(mut network: Network) -> Network {
     for _ in 0..3 {
         let member = network.start();
@@ -76,9 +69,11 @@ fn with_three_servers(mut network: Network) -> Network {
 }
 
 #[test]
-fn the_bounds_detect_servers_without_copies() {
+fn the_bounds_detect_lost_copies() {
     for event in [Event::Kill, Event::Hang] {
-        let report = Trial::new(without_copies(1)).play(&[event], 60);
+        let mut network = with_three_servers(Network::new(1, 0));
+        network.loses_copies = true;
+        let report = Trial::new(network).play(&[event], 60);
         assert!(report.violation.unwrap().contains("a customer"));
     }
 }
@@ -294,12 +289,7 @@ fn without_an_owner_each_server_admits_its_share_and_pays_afterwards() {
 #[test]
 fn a_rolling_restart_loses_no_count_and_refuses_nothing() {
     const KEYS: u64 = 500;
-    for (seed, mut network) in networks(30, 3) {
-        // Some runs are upgrades from a release without copies, and some go back to one.
-        if seed % 3 == 1 {
-            network = without_copies(seed);
-        }
-        network.keeps_copies = seed % 3 != 2;
+    for (_, mut network) in networks(30, 3) {
         let mut sent = 0;
         // Each request counts at its owner, and the last one for each key uses the quota up.
         let charge = |number| hit(number % KEYS, window(20, DAY_S));

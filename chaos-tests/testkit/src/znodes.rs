@@ -158,7 +158,7 @@ impl Znodes {
         self.write("/api-keys", b"{}");
     }
 
-    /// Adds such keys with a znode each, as every release stores them.
+    /// Adds such keys with a znode each, as release 0.8.0 stores the first 10,000.
     pub fn create_single_keys(&self, count: u64) {
         self.create(&Vec::from_iter((0..count).map(|number| {
             (format!("/api-keys/{number:012x}"), seeded_key(number))
@@ -192,8 +192,8 @@ pub struct Registration {
 }
 
 impl Registration {
-    /// Registers a daemon of version 0.0.9 that reads this level of the language. Waits until the id is free.
-    pub fn create(servers: &str, id: &str, name: &str, level: u32) -> Self {
+    /// Registers a daemon of version 0.0.9, which is too old. Waits until the id is free.
+    pub fn create(servers: &str, id: &str, name: &str) -> Self {
         let record = json!({
             "node": id,
             "name": name,
@@ -201,7 +201,6 @@ impl Registration {
             "version": "0.0.9",
             "weight": 1,
             "boot_id": "",
-            "reads": level,
         })
         .to_string();
         let path = format!("/live/{id}");

@@ -24,6 +24,7 @@ pub mod pace;
 pub mod partitions;
 pub mod record;
 pub mod register;
+pub mod release;
 pub mod report_filter;
 pub mod rules;
 pub mod share;

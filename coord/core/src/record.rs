@@ -47,7 +47,7 @@ pub struct TermRecord {
     #[serde(default)]
     pub lease: Duration,
     /// The longest loan between this region and another that any leader so far may have made or used. It counts for
-    /// the abstention of voters like `lease`, but not for hosts and gates. Older releases ignore it.
+    /// the abstention of voters like `lease`, but not for hosts and gates.
     #[serde(default, skip_serializing_if = "Duration::is_zero")]
     pub loan: Duration,
     /// True if any leader since the last term that committed anything may have committed by votes.
@@ -173,13 +173,11 @@ pub struct LiveRecord {
     pub address: String,
     /// The daemon's version.
     pub version: String,
-    /// Its weight in a max-min division; 0 for a node without interfaces. Leaders of older versions read
-    /// that as 1.
+    /// Its weight in a max-min division; 0 for a node without interfaces.
     pub weight: u32,
     /// The kernel's boot id. Pinned maps survive a restart of the daemon but not a reboot.
     pub boot_id: String,
-    /// The newest level of the limits language that the daemon can read; 0 for versions without
-    /// levels.
+    /// The newest level of the limits language that the daemon can read.
     #[serde(default)]
     pub reads: u32,
     /// The group of hosts that may fail together, if the node file names one.

@@ -18,7 +18,7 @@ use weir_model::{
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Register {
     content: Option<Content>,
-    /// It outlives a leader of an older release, whose updates have none.
+    /// An update without one leaves it in place.
     partitions: Option<Shared<Table>>,
 }
 

@@ -77,7 +77,6 @@ impl Fleet {
                 term: Term(1),
                 ..TermRecord::NO_LEADER
             },
-            adopted: None,
             members: ids.iter().map(member).collect(),
             policy: (PolicyVersion(1), policy),
             in_force: PolicyRecord::settled(PolicyVersion(1)),

@@ -7,8 +7,8 @@ use weir_coord_core::{
     follower::{Follower, FollowerConfig},
     leader::{Command, Input, Leader, TermStart},
     record::{
-        EnvelopeRecord, LimitEnvelope, MemberRecord, NodeEnvelope, PolicyRecord, StoreOutcome,
-        TermRecord,
+        EnvelopeRecord, LimitEnvelope, LiveNode, LiveRecord, MemberRecord, NodeEnvelope,
+        PolicyRecord, StoreOutcome, TermRecord,
     },
     rules::Rules,
     timing::Timing,
@@ -16,7 +16,7 @@ use weir_coord_core::{
 use weir_model::{
     Amount, Generation, HeavyKey, HotKey, Incarnation, Limit, Nanos, NodeId, Policy, PolicyVersion,
     Term, UnitsPerSecond,
-    message::{FromNode, LimitReport, Report, ToNode},
+    message::{FromNode, LimitReport, Promise, Report, Timestamp, ToNode},
     policy::{FleetSettings, Key},
     prefix::Prefix,
 };
@@ -67,16 +67,6 @@ fn policy(limits: Vec<Limit>) -> Policy {
 
 impl Fleet {
     fn new(nodes: u128, timing: Timing, limits: Vec<Limit>) -> Self {
-        Self::inheriting(nodes, timing, limits, None)
-    }
-
-    /// Creates a fleet whose previous leader stored this record.
-    fn inheriting(
-        nodes: u128,
-        timing: Timing,
-        limits: Vec<Limit>,
-        adopted: Option<EnvelopeRecord>,
-    ) -> Self {
         let now = Nanos(1_000_000_000_000);
         let ids: Vec<NodeId> = (1..=nodes).map(NodeId::from_u128).collect();
         let term_start = TermStart {
@@ -85,7 +75,6 @@ impl Fleet {
                 term: Term(1),
                 ..TermRecord::NO_LEADER
             },
-            adopted,
             members: (1..=nodes).map(member).collect(),
             policy: (PolicyVersion(1), policy(limits)),
             in_force: PolicyRecord::settled(PolicyVersion(1)),
@@ -148,19 +137,38 @@ impl Fleet {
             policy: PolicyVersion(1),
             nodes: self.nodes.keys().map(envelope).collect(),
         };
+        self.inherit(adopted, version, limits);
+    }
+
+    /// Starts another leader, whose only voter returns this register.
+    fn inherit(&mut self, register: EnvelopeRecord, version: PolicyVersion, limits: Vec<Limit>) {
+        let node = NodeId::from_u128(1);
         let members = self.nodes.keys().map(|node| member(node.0.as_u128()));
         let term_start = TermStart {
-            node: NodeId::from_u128(1),
+            node,
             record: TermRecord {
                 term: Term(2),
+                voters: vec![node],
                 ..TermRecord::NO_LEADER
             },
-            adopted: Some(adopted),
             members: members.collect(),
             policy: (version, policy(limits)),
             in_force: PolicyRecord::settled(version),
         };
         self.leader = Leader::new(term_start, self.timing, self.now);
+        let promise = Promise {
+            node,
+            timestamp: Timestamp {
+                incarnation: Incarnation(1),
+                at: self.now,
+            },
+            term: Term(2),
+            abstains: false,
+            register: Some(register),
+            partitions: None,
+        };
+        self.leader
+            .handle(Input::FromNode(FromNode::Promise(promise)), self.now);
     }
 
     /// Advances all nodes by one tick, and returns the number of messages from the leader.
@@ -277,11 +285,89 @@ fn floors_of_a_removed_member_go_to_others() {
         policy: PolicyVersion(1),
         nodes: vec![gone],
     };
-    let mut fleet = Fleet::inheriting(1, Timing::DEFAULT, limits, Some(record));
+    let mut fleet = Fleet::new(1, Timing::DEFAULT, limits.clone());
+    fleet.inherit(record, PolicyVersion(1), limits);
     fleet.ticks(50);
     let held: Vec<_> = fleet.nodes[&NodeId::from_u128(1)].held().collect();
     assert_eq!(held.len(), 1);
     assert_eq!(held[0].amount.rate, web.budget.rate);
+}
+
+/// Returns the registration of a daemon with this version.
+fn registration(node: NodeId, version: &str) -> LiveNode {
+    let record = LiveRecord {
+        node,
+        name: String::new(),
+        address: String::new(),
+        version: version.to_owned(),
+        weight: 1,
+        boot_id: String::new(),
+        reads: 17,
+        zone: None,
+        limit_slots: None,
+    };
+    LiveNode {
+        record,
+        incarnation: Incarnation(1),
+    }
+}
+
+#[test]
+fn a_member_of_too_old_a_release_gets_no_grant_until_its_upgrade() {
+    let limits = vec![limit("web", 1_000, 100, 10, false)];
+    let web = limits[0].clone();
+    let old = NodeId::from_u128(2);
+    let mut fleet = Fleet::new(2, Timing::DEFAULT, limits);
+    let is_granted = |fleet: &Fleet| !fleet.leader.envelope(old, web.id).fits(web.floor);
+
+    fleet
+        .leader
+        .set_live(&[registration(old, "0.7.0+4f1a307c")]);
+    fleet.ticks(50);
+    assert!(!is_granted(&fleet));
+    assert_eq!(fleet.nodes[&old].held().count(), 0);
+
+    fleet.leader.set_live(&[]);
+    fleet.ticks(50);
+    assert!(!is_granted(&fleet), "it has only lost its session");
+
+    fleet.leader.set_live(&[registration(old, "0.8.0")]);
+    fleet.ticks(50);
+    assert!(is_granted(&fleet));
+}
+
+#[test]
+fn a_member_of_too_old_a_release_has_no_vote() {
+    let voter = NodeId::from_u128(2);
+    let term_start = TermStart {
+        node: NodeId::from_u128(1),
+        record: TermRecord {
+            term: Term(2),
+            voters: vec![voter],
+            ..TermRecord::NO_LEADER
+        },
+        members: vec![member(1), member(2)],
+        policy: (PolicyVersion(1), policy(Vec::new())),
+        in_force: PolicyRecord::settled(PolicyVersion(1)),
+    };
+    let now = Nanos(1_000_000_000_000);
+    for (version, is_counted) in [("0.7.0", false), ("0.8.0", true)] {
+        let mut leader = Leader::new(term_start.clone(), Timing::DEFAULT, now);
+        leader.set_live(&[registration(voter, version)]);
+        let promise = Promise {
+            node: voter,
+            timestamp: Timestamp {
+                incarnation: Incarnation(1),
+                at: now,
+            },
+            term: Term(2),
+            abstains: false,
+            register: None,
+            partitions: None,
+        };
+        leader.handle(Input::FromNode(FromNode::Promise(promise)), now);
+        assert_eq!(!leader.is_campaigning(), is_counted, "{version}");
+    }
 }
 
 #[test]

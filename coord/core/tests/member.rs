@@ -213,7 +213,6 @@ fn a_drain_that_is_repeated_in_a_later_term_reaches_the_roster() {
                 ..term(number, 1)
             };
             let inherited = Inherited {
-                envelope: None,
                 roster: roster(2, &[1, 2]),
                 in_force: PolicyRecord::settled(PolicyVersion(0)),
                 partitions: None,
@@ -293,7 +292,6 @@ fn leader_between_terms() -> Member {
 
 fn three_members() -> Inherited {
     Inherited {
-        envelope: None,
         roster: roster(3, &[1, 2, 3]),
         in_force: PolicyRecord::settled(PolicyVersion(0)),
         partitions: None,

@@ -307,12 +307,7 @@ impl Listener {
 
     /// Passes on a message. Returns an error if the stream has to end.
     fn take(&self, known: &mut Option<NodeId>, message: FromNode) -> Result<(), Status> {
-        let sender = match &message {
-            FromNode::Report(report) => report.node,
-            FromNode::Ack(ack) => ack.node,
-            FromNode::Refuse(refuse) => refuse.node,
-            FromNode::Promise(promise) => promise.node,
-        };
+        let sender = message.sender();
         if self
             .certified_node
             .is_some_and(|certified_node| certified_node != sender)

@@ -1,6 +1,6 @@
 //! A holder's note about the processes that its command has left behind.
 //!
-//! The note is a znode of its own, since other clients and older daemons read the data of a place.
+//! The note is a znode of its own, since other clients read the data of a place.
 
 use tokio::sync::watch;
 use tracing::debug;

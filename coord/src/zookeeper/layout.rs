@@ -117,6 +117,7 @@ async fn initialise(
     }
     // This takes sequence number 0, so documents start with 1 and 0 means none.
     writer.add_create(&format!("{root}{}", path::POLICY_CURRENT), b"0", &options)?;
+    // Release 0.8.0 tests this: its leader cannot take over without the znode.
     writer.add_create(&format!("{root}{}", path::ENVELOPE), b"", &options)?;
     writer.add_create(&format!("{root}{}", path::TERM), &term, &options)?;
     match writer.commit().await.map_err(Failure::from) {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use weir_coord_core::{
     member::{Inherited, TakeOver, TakeOverWrites},
-    record::{EnvelopeRecord, MemberRecord, PolicyRecord, Roster, TermRecord},
+    record::{MemberRecord, PolicyRecord, Roster, TermRecord},
 };
 use weir_model::{NodeId, Term};
 use zookeeper_client::{Acls, CreateMode, Error, MultiWriter};
@@ -262,45 +262,26 @@ impl Leadership {
         Ok(roster_of(version, members.into_iter()))
     }
 
-    /// Reads the last leader's records. The write of `term` has fenced every earlier leader, so the
-    /// envelope cannot change any more.
+    /// Reads the last leader's records. The write of `term` has fenced every earlier leader, so they
+    /// cannot change any more.
     ///
     /// The reads run at once, since voters wait for the first message of this leader.
     async fn read_inherited(&self, access: &Access) -> Result<Inherited, TakeOverFailure> {
-        let [mut first, mut second, mut third, mut fourth] =
-            std::array::from_fn(|_| access.clone());
+        let [mut first, mut second, mut third] = std::array::from_fn(|_| access.clone());
         let partitions = async {
-            let read = partitions::read(&mut fourth).await;
+            let read = partitions::read(&mut third).await;
             read.map_err(|failure| self.refused(failure))
         };
-        let (envelope, roster, in_force, partitions) = tokio::try_join!(
-            self.envelope(&mut first),
-            self.roster(&mut second),
-            self.in_force(&mut third),
+        let (roster, in_force, partitions) = tokio::try_join!(
+            self.roster(&mut first),
+            self.in_force(&mut second),
             partitions,
         )?;
         Ok(Inherited {
-            envelope,
             roster,
             in_force,
             partitions,
         })
-    }
-
-    async fn envelope(
-        &self,
-        access: &mut Access,
-    ) -> Result<Option<EnvelopeRecord>, TakeOverFailure> {
-        let read = access
-            .read_latest(|client| async move { client.get_data(path::ENVELOPE).await })
-            .await;
-        let (envelope, _) = read.map_err(|failure| self.refused(failure))?;
-        match envelope.as_slice() {
-            b"" => Ok(None),
-            data => parse(data)
-                .map(Some)
-                .map_err(|reason| malformed(path::ENVELOPE, reason)),
-        }
     }
 
     /// Returns the active policy. If it is unreadable, the fleet still gets a leader, which admits

@@ -85,7 +85,7 @@ pub use lock::{Guard, LockError, LockName};
 pub use login::{Credentials, Scheme};
 pub use mailbox::{ANSWERS_MAX, Events};
 pub use notes::Notes;
-pub use oldest_release::{OLDEST_RELEASE, old_members, problem_of_old_hosts};
+pub use oldest_release::{old_members, problem_of_old_hosts};
 pub use origin::{AUTHOR_BYTES_MAX, Author, AuthorError, Origin};
 pub use path::IDENTITY as IDENTITY_PATH;
 pub use plain_session::PlainSession;

@@ -52,7 +52,6 @@ pub fn leading(members: Roster, policy: Policy) -> (Fleet, Events) {
         Event::TakenOver {
             record,
             inherited: Inherited {
-                envelope: None,
                 roster: members,
                 in_force: PolicyRecord::settled(PolicyVersion(1)),
                 partitions: None,

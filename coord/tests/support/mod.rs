@@ -16,10 +16,10 @@ use weir_coord::{
 };
 use weir_coord_core::{
     member::{Inherited, TakeOver},
-    record::{EnvelopeRecord, LiveRecord, MemberRecord, NodeEnvelope, StoreOutcome, TermRecord},
+    record::{LiveRecord, MemberRecord, StoreOutcome, TermRecord},
     timing::Timing,
 };
-use weir_model::{Generation, Incarnation, NodeId, PolicyVersion, Term};
+use weir_model::{Incarnation, NodeId, PolicyVersion, Term};
 use weir_testkit::{Options, ZooKeeperServer, until_within};
 use zookeeper_client::{Client, CreateMode};
 
@@ -118,22 +118,6 @@ pub fn take_over(number: u128, at_least: u64) -> TakeOver {
         instead_of: None,
         known: None,
         repair: None,
-    }
-}
-
-/// An envelope of about `nodes` times 70 bytes.
-pub fn envelope(term: Term, generation: u64, nodes: u128) -> EnvelopeRecord {
-    EnvelopeRecord {
-        term,
-        generation: Generation(generation),
-        lease: Duration::from_secs(60),
-        policy: PolicyVersion(0),
-        nodes: (1..=nodes)
-            .map(|number| NodeEnvelope {
-                node: id(number),
-                limits: Vec::new(),
-            })
-            .collect(),
     }
 }
 

@@ -19,7 +19,8 @@ use weir_proto::{
 
 use crate::responder::Responder;
 
-const WITHOUT_REGIONS: &str = "--region needs a node of Weir 0.6.0 or later, but this is an older one, or a gate without a fleet";
+const WITHOUT_REGIONS: &str =
+    "--region needs a node of a fleet, but this is a host alone or a gate without a fleet";
 const WITHOUT_MEMBERS: &str = "only a node newer than Weir 0.8.0 asks other members for you, but this is an older one, or a gate without a fleet";
 
 /// A connection to a node or a gate, with the region and the member for its calls.

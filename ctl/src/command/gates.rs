@@ -57,7 +57,7 @@ fn named<T>(entries: &BTreeMap<String, T>) -> Vec<Named<'_, T>> {
         .collect()
 }
 
-/// The figures of all gates. They are empty without gates, and if the node is too old to know any.
+/// The figures of all gates. They are empty without gates.
 #[derive(Default)]
 pub(super) struct Gates {
     figures: Figures,

@@ -45,9 +45,6 @@ pub(super) fn print(figures: &Figures) {
         section("most refused keys", "REFUSALS", refused);
         section("other keys nearest to their limit", "USED", nearest);
     }
-    if figures.lacks_keys() {
-        println!("\nthe keys of hosts with an older release are missing");
-    }
 }
 
 /// Prints a table whose keys come last, so that a long one moves no other column.

@@ -71,7 +71,6 @@ pub(super) fn explain(cli: &Cli, arguments: &Explain) -> anyhow::Result<ExitCode
             return Ok(ExitCode::from(WRONG_USAGE));
         }
     };
-    let has_body = !body.is_empty();
     let question = ExplainQuestion {
         method,
         url,
@@ -86,10 +85,6 @@ pub(super) fn explain(cli: &Cli, arguments: &Explain) -> anyhow::Result<ExitCode
         body,
     };
     let reply = explanation(cli, &Kind::Explain(question))?;
-    ensure!(
-        reply.has_read_body || !has_body,
-        "the gate or its node is older than this `weir`, and has ignored --body; upgrade both, or leave the option out"
-    );
     Ok(print(cli, &reply))
 }
 

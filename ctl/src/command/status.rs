@@ -91,8 +91,7 @@ async fn status_and_audit(
     Ok((reply?.into_inner(), audit.ok().map(Response::into_inner)))
 }
 
-/// Returns the version of the requests file. Older daemons do not report it, and a node does not serve one that it
-/// cannot read.
+/// Returns the version of the requests file. A node does not serve one that it cannot read.
 fn reported_version(reply: &v1::StatusReply) -> Option<u64> {
     reply
         .requests_version
@@ -200,7 +199,6 @@ fn summary(status: &Status, requests_version: Option<u64>, has_colour: bool) -> 
         ("policy", policy(status, requests_version)),
         ("interfaces", interfaces(status)),
     ] {
-        // Older daemons do not list their interfaces.
         if !line.is_empty() {
             text += &format!("{title:<12} {line}\n");
         }

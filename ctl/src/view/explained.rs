@@ -255,7 +255,7 @@ impl From<v1::ExplainedLimit> for ExplainedLimit {
     fn from(limit: v1::ExplainedLimit) -> Self {
         let traffic = limit.traffic.as_ref();
         Self {
-            block: limit.is_block(),
+            block: limit.block(),
             promise: limit.promise().name().unwrap_or(UNKNOWN),
             mode: limit.mode().name().unwrap_or(UNKNOWN),
             unit: limit.unit().name().unwrap_or(UNKNOWN),

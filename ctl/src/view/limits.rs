@@ -49,7 +49,7 @@ pub(crate) struct Top {
     pub(crate) top_seconds: f64,
     /// True if the limit's sources are not tracked, because others have more traffic.
     pub(crate) top_left_out: bool,
-    /// Absent if the daemon is too old to report it.
+    /// Absent if the daemon has not reported it.
     #[serde(flatten)]
     pub(crate) breakdown: Option<Breakdown>,
 }
@@ -114,7 +114,7 @@ impl Limits {
 
     pub(super) fn row(row: v1::LimitRow, has_top: bool) -> Limit {
         Limit {
-            block: row.is_block(),
+            block: row.block(),
             promise: row.promise().name().unwrap_or(UNKNOWN),
             mode: row.mode().name().unwrap_or(UNKNOWN),
             unit: row.unit().name().unwrap_or(UNKNOWN),

@@ -97,7 +97,7 @@ mod tests {
                 "c",
                 &[("/us", 1, true), ("/de", 5, false), ("/fr", 0, true)],
             ),
-            // An older version, which does not report lists.
+            // A member that has not reported yet.
             member("d", &[]),
         ];
         let names = |names: &str| names.chars().map(String::from).collect();

@@ -77,7 +77,7 @@ impl From<v1::NodesReply> for Nodes {
 impl From<v1::NodeLimit> for NodeLimit {
     fn from(row: v1::NodeLimit) -> Self {
         Self {
-            block: row.is_block(),
+            block: row.block(),
             unit: row.unit().name().unwrap_or(UNKNOWN),
             per: row.per.map(Into::into),
             limit: row.limit,

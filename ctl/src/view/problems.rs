@@ -94,14 +94,7 @@ fn unreadable_requests(status: &v1::StatusReply) -> String {
 fn open_interfaces(status: &v1::StatusReply) -> Vec<String> {
     let own = status.node.clone().unwrap_or_default();
     let open = status.interfaces.iter().filter(|one| !one.is_enforced);
-    let open = open.map(|one| match one.reason.as_str() {
-        // Older daemons give no reason.
-        "" => format!(
-            "{} has no limits: it is missing, or without the program",
-            one.name
-        ),
-        reason => format!("{} has no limits: {reason}", one.name),
-    });
+    let open = open.map(|one| format!("{} has no limits: {}", one.name, one.reason));
     let here = open.chain(status.interface_problems.iter().cloned());
     let host = if status.zookeeper.is_some() {
         format!("on {}, ", own.name)

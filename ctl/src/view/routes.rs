@@ -94,7 +94,7 @@ impl<'a> RouteRow<'a> {
             "5XX" => rate(&[Outcome::ServerError]),
             "FAILED" => rate(&[Outcome::Failed]),
             "REFUSED" => rate(&[Outcome::Refused]),
-            "OTHER" => rate(&[Outcome::Abandoned, Outcome::Unknown]),
+            "OTHER" => rate(&[Outcome::Abandoned]),
             "P50" => self.p50_ms.map(milliseconds),
             "P99" => self.p99_ms.map(milliseconds),
             _ => None,

@@ -229,7 +229,7 @@ impl From<v1::Member> for Member {
 impl From<v1::LimitStatus> for LimitStatus {
     fn from(limit: v1::LimitStatus) -> Self {
         Self {
-            block: limit.is_block(),
+            block: limit.block(),
             promise: limit.promise().name().unwrap_or(UNKNOWN),
             unit: limit.unit().name().unwrap_or(UNKNOWN),
             per: limit.per.map(Into::into),

@@ -6,10 +6,10 @@ use std::{
 };
 
 use serde_json::json;
-use weir_model::ban::{BANS_LEVEL, MAX_DURATION};
+use weir_model::ban::MAX_DURATION;
 use weir_testkit::{Node, Options, Process, ZooKeeperServer, wait_until};
 
-use crate::requests::support::{lone_node, old_daemon, weir, with_file};
+use crate::requests::support::{lone_node, weir, with_file};
 
 /// Returns a line of `crowdsec-custom-bouncer`.
 pub(super) fn decision(action: &str, value: &str, duration: &str) -> String {
@@ -48,11 +48,8 @@ fn bans_are_stored_listed_and_lifted() {
     protect(&node);
     a_list_with_problems_stores_nothing(&node);
     lists_are_read_as_they_are_saved(&node);
-
-    let _old = old_daemon(&zookeeper, BANS_LEVEL - 1);
-    wait_until("the old member is named", || {
-        weir(&node, "ban 192.0.2.1 --for 1h --json").json()["old_members"] == json!(["edge-old"])
-    });
+    let banned = weir(&node, "ban 192.0.2.1 --for 1h --json").json();
+    assert_eq!(banned["old_members"], json!([]));
 }
 
 fn origins_lift_only_their_own_bans(node: &Node) {

@@ -87,18 +87,12 @@ fn a_failure_says_what_is_stored_and_what_is_unknown() {
 }
 
 #[test]
-fn open_ssh_and_old_members_are_named() {
+fn open_ssh_is_named() {
     let daemon = Mock::replying(Ok(v1::BanReply {
-        old_members: vec!["edge-7".to_owned(), "edge-8".to_owned()],
         open_management: vec!["ports 22, 179".to_owned()],
         ..stored(3)
     }));
-    let texts = [
-        "SSH stays open",
-        "ports 22, 179",
-        "too old",
-        "edge-7, edge-8",
-    ];
+    let texts = ["SSH stays open", "ports 22, 179"];
     Ran::of(&mut daemon.weir(BAN)).expect(0, &texts);
     let quiet = Ran::of(&mut Mock::replying(Ok(stored(3))).weir(BAN));
     assert_eq!(quiet.errors, "");

@@ -83,7 +83,7 @@ impl Fleet {
     pub(crate) fn boot_unready(&mut self, name: &str) -> Registration {
         let servers = self.zookeeper.connect_string();
         let node = self.node(name);
-        let earlier = Registration::create(&servers, &node.id.to_string(), name, 0);
+        let earlier = Registration::create(&servers, &node.id.to_string(), name);
         node.restart();
         wait_until("the daemon runs", || node.page("/healthz").is_some());
         assert_eq!(node.page("/readyz"), None);

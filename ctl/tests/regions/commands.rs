@@ -60,7 +60,7 @@ fn cut(world: &World, region: &str, seen_from: &str) {
 }
 
 #[test]
-fn an_old_daemon_performs_no_command_for_a_region() {
+fn a_daemon_without_a_fleet_performs_no_command_for_a_region() {
     let daemon = Daemon::start();
     for words in [
         "apply -",
@@ -75,7 +75,7 @@ fn an_old_daemon_performs_no_command_for_a_region() {
         "explain 192.0.2.1",
     ] {
         run(daemon.weir(&["--region", "eu"]), words, LIMITS)
-            .fails_with("--region needs a node of Weir 0.6.0");
+            .fails_with("--region needs a node of a fleet");
     }
     assert_eq!(daemon.applied(), None);
     for (words, expected) in [
@@ -91,7 +91,7 @@ fn an_old_daemon_performs_no_command_for_a_region() {
     }
     let file = "version = 1\nsource = 'us'\n[[region]]\nname = 'us'\nportion = '50%'\nnodes = ['127.0.0.1:1']\n\
                 [[region]]\nname = 'eu'\nportion = '50%'\nnodes = ['127.0.0.1:2']\n";
-    run(daemon.weir(&[]), "diff -", file).fails_with("too old for regions");
+    run(daemon.weir(&[]), "diff -", file).fails_with("regions need a fleet");
     run(daemon.weir(&[]), "apply - --to 10%", file).fails_with("leave out --to");
     run(daemon.weir(&[]), "apply - --confirm-within 5s", file).expect(2, &["no trial"]);
     run(daemon.weir(&[]), "apply -", &file.replace("50%", "49.5%"))

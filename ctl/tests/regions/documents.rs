@@ -84,7 +84,6 @@ fn changes_reach_all_regions() {
     a_command_fails_if_it_cannot_ask_the_regions(&world);
     trials_run_in_each_region(&world);
     a_regional_file_stays_until_the_next_version(&mut world);
-    a_member_that_is_too_old_is_named(&world);
 }
 
 #[test]
@@ -276,22 +275,6 @@ fn a_regional_file_stays_until_the_next_version(world: &mut World) {
         .weir("eu", &["experiment", "adopt", name.as_str().unwrap()])
         .expect(0, &["only in the region eu"]);
     wait_for_gauge(world, "eu", 0);
-}
-
-fn a_member_that_is_too_old_is_named(world: &World) {
-    const ID: &str = "00000000-0000-0000-0000-000000000009";
-    let record = json!({"node": ID, "name": "ap-old", "address": "", "version": "0.0.9", "weight": 1, "boot_id": "", "reads": 1});
-    let path = format!("/live/{ID}");
-    let ap = world.znodes("ap");
-    ap.create(&[(&path, record.to_string())]);
-    world.apply("us", &requests("5"), &[]).expect(
-        1,
-        &["ap      refused", "ap-old (version 0.0.9) cannot read"],
-    );
-    ap.delete(&[&path]);
-    wait_until("the region has tried again", || {
-        has(world, "ap", &requests("5"))
-    });
 }
 
 #[test]

@@ -8,7 +8,7 @@ use weir_testkit::{
     Browser, DEADLINE, Fleet, Gate, Ran, Shop, Signal, end_gate, http::Connection, wait_until,
 };
 
-use super::support::{old_daemon, weir_in, with_file};
+use super::support::{weir_in, with_file};
 
 const FILE: &str = "version = 1\n\
     experiment = { name = 'checkout-1', unit = 'cookie:uid', length = '10min', within = '1s' }\n\
@@ -206,11 +206,6 @@ fn a_fleet_stops_one_arm_and_adopts_another() {
         &requests.replace("classic", "new"),
     )
     .expect(0, &["~ flag checkout"]);
-    let _old = old_daemon(&fleet.zookeeper, 10);
-    with_file(node, "experiment start -", FILE)
-        .fails_with("edge-old (version 0.0.9) cannot run experiments with flags");
-    with_file(node, "apply -", &requests.replace("classic", "new"))
-        .fails_with("edge-old (version 0.0.9) cannot read `[[flag]]`");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::fs;
 
 use serde_json::{Value, json};
-use weir_model::experiment::{SLOTS, USERS_LEVEL, text_slot};
+use weir_model::experiment::{SLOTS, text_slot};
 use weir_testkit::{
     DEADLINE, Fleet, Gate, Node, Options, Ran, Shop, Signal, Znodes, ZooKeeperServer, end_gate,
     http::Connection, wait_until,
@@ -11,7 +11,7 @@ use weir_testkit::{
 
 use super::{
     ab_tests::{Weir, checkout, shown},
-    support::{old_daemon, weir, with_file},
+    support::{weir, with_file},
 };
 
 const FILE: &str = "version = 1\n\
@@ -148,11 +148,6 @@ fn a_gate_alone_counts_all_spellings_and_no_listed_user_until_the_stop() {
     run_to_stop(&gate, &|words| gate.weir(words));
     let users = shown(&|words| gate.weir(words))["report"]["users"].take();
     assert_eq!(sum(&users["compared"]) + sum(&users["in_window"]), 40);
-    let stored = fs::read_to_string(gate.path(RECORDS)).unwrap();
-    assert!(
-        stored.starts_with(r#"{"format":1,"#),
-        "older gates can read it again"
-    );
     assert!(!gate.process.log().contains("counts are missing"));
 }
 
@@ -200,28 +195,6 @@ fn a_listed_user_leaves_the_other_experiments_of_the_layer() {
     Ran::of(&mut weir(&["experiment", "arm", "checkout-1", "नमस्ते"])).expect(0, &["नमस्ते "]);
     Ran::of(&mut weir(&["experiment", "stop", "other"])).expect(0, &["short: 1 listed user"]);
     assert_eq!(experiment_of(user), "checkout-1");
-}
-
-#[test]
-fn an_older_member_gets_nothing_that_it_would_read_differently() {
-    let requests = requests();
-    let fleet = Fleet::<1>::of_size(&Shop::start().requests_file_with_flag(), |_| {});
-    let ([gate], [node]) = (&fleet.gates, &fleet.nodes);
-    let start = |file: &str| with_file(node, "experiment start -", &file.replace("Shop.new_", ""));
-    start(&in_layer(FILE, "decoded")).text();
-    let _old = old_daemon(&fleet.zookeeper, USERS_LEVEL - 1);
-    let refusal =
-        "edge-old (version 0.0.9) cannot run experiments with `users` or a decoded cookie";
-    start(&in_layer(FILE, "neighbour")).fails_with(refusal);
-    weir(node, "experiment stop decoded").text();
-    start(&listing(&["ada".to_owned()])).fails_with(refusal);
-    with_file(node, "apply -", &requests)
-        .fails_with("edge-old (version 0.0.9) cannot read the flag name \"Shop.new_checkout\"");
-
-    start(FILE).expect(0, &["the cookie is not decoded", "edge-old"]);
-    wait_until("the gate hashes cookies as the older member does", || {
-        users("auth0").all(|[_, cookie]| checkout(gate, &cookie) == arm_by_hash(&cookie))
-    });
 }
 
 #[test]

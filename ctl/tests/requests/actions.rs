@@ -10,9 +10,7 @@ use std::{
 use serde_json::json;
 use weir_testkit::{Gate, Node, Options, Ran, ZooKeeperServer, wait_until};
 
-use super::support::{
-    document, gate_alone, gate_beside, lone_node, old_daemon, service, weir, weir_in, with_file,
-};
+use super::support::{gate_alone, gate_beside, lone_node, weir, weir_in, with_file};
 use crate::support::Daemon;
 
 /// A file whose buckets gain no token during a test.
@@ -224,7 +222,7 @@ fn a_node_without_a_gate_explains_lists_and_resets() {
 }
 
 #[test]
-fn actions_are_in_backups_and_reach_no_older_member() {
+fn actions_are_in_backups() {
     let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
     let [node, source] = ["", "/source"].map(|path| lone_node(&zookeeper, path));
     let file = source.path("backup.json");
@@ -236,13 +234,6 @@ fn actions_are_in_backups_and_reach_no_older_member() {
         with_file(&node, "diff - --json", FILE).json()["changes"],
         json!([])
     );
-
-    let _old = old_daemon(&zookeeper, 8);
-    with_file(&node, "apply -", &document(service(), "mark")).text();
-    for command in ["apply -", "rollback --document requests"] {
-        with_file(&node, command, FILE)
-            .fails_with("edge-old (version 0.0.9) cannot read `[[action]]`");
-    }
 }
 
 #[test]

@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 use weir_testkit::{Node, Options, Ran, Znodes, ZooKeeperServer, closed_pipe, wait_until};
 
 use super::support::{
-    Answers as _, Client, add_key, customers, document, gate_beside, lone_node, old_daemon,
-    service, weir, with_file,
+    Answers as _, Client, add_key, customers, document, gate_beside, lone_node, service, weir,
+    with_file,
 };
 use crate::support::Daemon;
 
@@ -232,18 +232,10 @@ fn data_is_replaced_only_by_force_and_never_by_a_bad_file() {
     stranger.wait_until_ready();
     with_file(&stranger, "restore - --force", &backup)
         .fails_with("a backup of another fleet, \"test\"");
-    let old = old_daemon(&zookeeper, 1);
-    with_file(&node, "restore - --force", &backup)
-        .fails_with("edge-old (version 0.0.9) cannot read");
     let unchanged = ["packets", "requests"].map(|document| versions(&node, document));
     assert_eq!(unchanged, [[2, 1], [2, 1]]);
     assert_eq!(customers(&node), ["added"]);
 
-    let znodes = Znodes::connect(&zookeeper.connect_string());
-    drop(old);
-    wait_until("the old daemon is gone", || {
-        znodes.children("/live").len() == 1
-    });
     with_file(&node, "restore - --force", &backup).text();
     let restored = ["packets", "requests"].map(|document| versions(&node, document));
     assert_eq!(restored, [[3, 2, 1], [3, 2, 1]]);

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use weir_testkit::{Node, Options, ZooKeeperServer, wait_until};
 
-use super::support::{old_daemon, weir, weir_in, with_file};
+use super::support::{weir, weir_in, with_file};
 
 const LOGIN: &str = include_str!("../../../lib/model/language/tests/fixtures/login.toml");
 const REQUESTS: &str = "version = 1\n\
@@ -148,10 +148,6 @@ fn an_experiment_goes_from_its_file_to_the_policy() {
         ),
         (0, 0)
     );
-
-    let _old = old_daemon(&zookeeper, 2);
-    with_file(&one, "apply - --to 10%", &limits(30, 200))
-        .fails_with("edge-old (version 0.0.9) cannot run experiments");
 }
 
 #[test]

@@ -10,12 +10,10 @@ use weir_testkit::{Gate, Node, Options, Ran, Znodes, ZooKeeperServer};
 
 use super::{
     actions::ask,
-    key_table::MAX_SINGLE_KEYS,
+    key_table::{MAX_SINGLE_KEYS, store_single_keys},
     overrides::file,
     plans::channel,
-    support::{
-        Answers as _, customers, gate_alone, gate_beside, lone_node, old_daemon, weir, with_file,
-    },
+    support::{Answers as _, customers, gate_alone, gate_beside, lone_node, weir, with_file},
 };
 
 /// Keys in the forms of other products.
@@ -188,9 +186,6 @@ fn a_fleet_gets_all_rows_of_an_import_or_none() {
         names.filter(|name| weir_model::requests::Override::shard_of(name.as_bytes()) == 0);
     let rows = String::from_iter(of_one_shard.take(1_025).map(|name| name + ",gold\n"));
     run("customer import -", &format!("customer,plan\n{rows}")).fails_with("nothing was imported");
-    let _old = old_daemon(&zookeeper, 9);
-    run("key import -", &numbered_keys(0..MAX_SINGLE_KEYS))
-        .expect(1, &["nothing was imported", "edge-old"]);
     assert_eq!(customers(&first).len(), 8);
 }
 
@@ -199,9 +194,9 @@ fn the_same_command_finishes_an_interrupted_import() {
     let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
     let node = lone_node(&zookeeper, "");
     with_file(&node, "apply -", &file()).text();
-    with_file(&node, "key import -", &numbered_keys(0..100)).text();
-    // ZooKeeper refuses to delete a znode with a child, so the move into the table fails in its last transaction.
     let znodes = Znodes::connect(&zookeeper.connect_string());
+    store_single_keys(&znodes, &numbered_keys(0..100));
+    // ZooKeeper refuses to delete a znode with a child, so the move into the table fails in its last transaction.
     let last = znodes
         .children("/api-keys")
         .into_iter()

@@ -1,47 +1,47 @@
 //! The move of API keys into their table, and the table after losses of data.
 
-use std::{collections::BTreeMap, thread};
+use std::{collections::BTreeMap, fs, thread};
 
-use weir_testkit::{Node, Options, Znodes, ZooKeeperServer, wait_until};
+use weir_model::requests::ApiKey;
+use weir_testkit::{Node, Options, Znodes, ZooKeeperServer};
 
 use super::support::{
-    Answers as _, Client, add_key, customers, document, gate_beside, lone_node, old_daemon,
-    service, weir, with_file,
+    Answers as _, Client, add_key, customers, document, gate_beside, lone_node, service, weir,
+    weir_in, with_file,
 };
 
+/// Maximum number of keys to which release 0.8.0 gives a znode each.
 pub(super) const MAX_SINGLE_KEYS: usize = 10_000;
 const SHARDS: usize = 256;
 
+/// Stores the keys of a file for `weir key import` with a znode each, in a fleet without keys.
+pub(super) fn store_single_keys(znodes: &Znodes, rows: &str) {
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name| directory.path().join(name);
+    fs::write(path("edge.toml"), document(service(), "1")).unwrap();
+    fs::write(path("rows"), rows).unwrap();
+    weir_in(directory.path(), "key import rows --file edge.toml").text();
+    let records = fs::read_to_string(path("edge.keys")).unwrap();
+    let singles = records.lines().map(|record| {
+        let key: ApiKey = serde_json::from_str(record).unwrap();
+        (format!("/api-keys/{}", key.id()), record)
+    });
+    znodes.create(&[("/api-keys", "")]);
+    znodes.create(&Vec::from_iter(singles));
+}
+
 #[test]
-fn keys_move_once_every_member_reads_the_table_and_none_fails_meanwhile() {
+fn the_next_change_moves_single_keys_and_none_fails_meanwhile() {
     let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
-    let [first, mut second] = Node::fleet(&zookeeper.connect_string());
+    let [first, second] = Node::fleet(&zookeeper.connect_string());
     let znodes = Znodes::connect(&zookeeper.connect_string());
     with_file(&first, "apply -", &document(service(), "1")).text();
-    let kept = add_key(&first, "kept");
+    let [kept, revoked] = ["key-of-kept", "key-of-revoked"].map(str::to_owned);
+    let rows = format!("auth,customer,key\npartners,kept,{kept}\npartners,revoked,{revoked}\n");
+    store_single_keys(&znodes, &rows);
     znodes.create_single_keys(MAX_SINGLE_KEYS as u64 - 2);
-    let revoked = add_key(&first, "revoked");
-
-    second.kill();
-    wait_until("the second node is gone", || {
-        znodes.children("/live").len() == 1
-    });
-    weir(&first, "key add partners new").fails_with("too old to read 10001 API keys: node-2");
-    let old = old_daemon(&zookeeper, 9);
-    weir(&first, "key add partners new")
-        .fails_with("edge-old (version 0.0.9) cannot read 10001 API keys");
-    assert_eq!(znodes.children("/api-keys").len(), MAX_SINGLE_KEYS);
-    drop(old);
-    second.restart();
     let gate = gate_beside(&second);
     gate.answers("/closed", &revoked, "200 revoked");
-    wait_until("only the two nodes are members", || {
-        weir(&first, "remove edge-old --powered-off");
-        let [mut live, mut members] = ["/live", "/roster"].map(|path| znodes.children(path));
-        live.sort();
-        members.sort();
-        live.len() == 2 && live == members
-    });
 
     thread::scope(|scope| {
         let moving = scope.spawn(|| gate.answers("/closed", &add_key(&first, "new"), "200 new"));
@@ -66,7 +66,11 @@ fn the_table_outlasts_an_interrupted_move_an_older_copy_and_damage() {
     let mut node = lone_node(&zookeeper, "");
     let znodes = Znodes::connect(&zookeeper.connect_string());
     with_file(&node, "apply -", &document(service(), "1")).text();
-    let revoked = add_key(&node, "revoked");
+    let revoked = "key-of-revoked";
+    store_single_keys(
+        &znodes,
+        &format!("auth,customer,key\npartners,revoked,{revoked}\n"),
+    );
     znodes.create(&[("/api-keys/00", r#"{"format":1,"rows":[]}"#)]);
     add_key(&node, "kept");
     let table = || {
@@ -78,7 +82,7 @@ fn the_table_outlasts_an_interrupted_move_an_older_copy_and_damage() {
     };
     let older = table();
     assert_eq!(older.len(), SHARDS);
-    weir(&node, &format!("key revoke {revoked}")).text();
+    weir(&node, "key revoke partners revoked").text();
     add_key(&node, "added");
     super::recovery::has_saved(&node, "added", "revoked");
 

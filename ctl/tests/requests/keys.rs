@@ -7,8 +7,7 @@ use weir_model::requests::ApiKey;
 use weir_testkit::{Node, Options, Ran, Znodes, ZooKeeperServer, program, wait_until};
 
 use super::support::{
-    Answers as _, customers, document, gate_alone, gate_beside, old_daemon, service, weir, weir_in,
-    with_file,
+    Answers as _, customers, document, gate_alone, gate_beside, service, weir, weir_in, with_file,
 };
 
 const KEY: &str = "sk-of/another+gateway-0123";
@@ -36,7 +35,7 @@ fn a_key_from_standard_input_is_stored_once_and_never_shown() {
 }
 
 #[test]
-fn a_key_expires_and_older_gates_find_no_entry_for_it() {
+fn a_key_expires_and_its_record_has_the_end_in_auth() {
     let gate = gate_alone(&document(service(), "mark"));
     let key = |words: &str| weir_in(gate.directory(), &format!("key {words} --file edge.toml"));
     assert_eq!(key("add partners acme --expires 0s").code, Some(2));
@@ -75,7 +74,8 @@ fn a_key_that_is_added_again_replaces_its_record_in_every_copy() {
     let backup = one.path("backup.json");
     weir(&one, &format!("backup {}", backup.display())).text();
     let znodes = Znodes::connect(&zookeeper.connect_string());
-    let path = format!("/api-keys/{}", id.as_str().unwrap());
+    let shard = ApiKey::shard_of_id(id.as_str().unwrap()).unwrap();
+    let path = format!("/api-keys/{shard:02x}");
     let first_record = znodes.read(&path).unwrap();
 
     // One host misses both changes.
@@ -98,10 +98,6 @@ fn a_key_that_is_added_again_replaces_its_record_in_every_copy() {
 
     weir(&one, &format!("restore {} --force", backup.display())).text();
     assert_eq!(weir(&two, "key list --json").json(), listed);
-
-    let _old = old_daemon(&zookeeper, ApiKey::EXPIRY_LEVEL - 1);
-    weir(&one, "key add partners late --expires 1h").fails_with("cannot accept keys that expire");
-    weir(&one, "key add partners late").text();
 }
 
 #[test]

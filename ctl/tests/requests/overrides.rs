@@ -9,8 +9,8 @@ use super::{
     actions::{ask, take},
     recovery::has_saved,
     support::{
-        Answers as _, Client, add_key, document, gate_alone, gate_beside, lone_node, old_daemon,
-        service, weir, weir_in, with_file,
+        Answers as _, Client, add_key, document, gate_alone, gate_beside, lone_node, service, weir,
+        weir_in, with_file,
     },
 };
 
@@ -195,13 +195,6 @@ fn overrides_reach_other_hosts_and_outlast_documents_nodes_and_zookeeper() {
     let restored = lone_node(&zookeeper, "/restored");
     with_file(&restored, "restore -", &backup).expect(0, &["3 overrides"]);
     weir(&restored, "customer list").expect(0, &["suspended", "exports = 9"]);
-
-    let old = old_daemon(&zookeeper, 9);
-    for words in ["set", "unset"] {
-        weir(&first, &format!("customer {words} partners/acme --suspend"))
-            .fails_with("edge-old (version 0.0.9) cannot apply overrides");
-    }
-    drop(old);
 
     let saved = gate.path("state/requests");
     wait_until("the gate has saved the suspension", || {

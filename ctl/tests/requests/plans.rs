@@ -8,17 +8,13 @@ use tonic::{
     Code,
     transport::{Channel, Endpoint},
 };
-use weir_model::requests::Override;
 use weir_proto::admin::v1::{SetOverridesRequest, requests_client::RequestsClient};
 use weir_testkit::{Node, Options, Znodes, ZooKeeperServer, wait_until};
 
 use super::{
     actions::{ask, take},
     overrides::file,
-    support::{
-        Answers as _, Client, gate_alone, gate_beside, lone_node, old_daemon, weir, weir_in,
-        with_file,
-    },
+    support::{Answers as _, Client, gate_alone, gate_beside, lone_node, weir, weir_in, with_file},
 };
 
 pub(super) fn channel(runtime: &Runtime, socket: &Path) -> Channel {
@@ -174,11 +170,8 @@ fn the_start_of_a_month_reaches_only_hosts_that_read_it() {
     wait_until("the second node is gone", || {
         znodes.children("/live").len() == 1
     });
-    set("--month-starts 17").fails_with("perhaps too old to read `month_starts`: node-2");
+    set("--month-starts 17").expect(0, &["not running", "node-2"]);
     second.restart();
-    wait_until("the override is accepted", || {
-        set("--month-starts 17").code == Some(0)
-    });
     let _gate = gate_beside(&second);
     wait_until("the gate has it", || {
         weir(&second, "customer show partners/acme")
@@ -195,34 +188,8 @@ fn the_start_of_a_month_reaches_only_hosts_that_read_it() {
     with_file(&restored, "restore -", &backup).text();
     weir(&restored, "customer list").expect(0, &["months from day 17"]);
 
-    let has_first_format = || {
-        znodes
-            .read("/customers/10")
-            .unwrap()
-            .starts_with(br#"{"format":1,"#)
-    };
-    assert!(!has_first_format());
     weir(&first, "customer unset partners/acme --month-starts")
         .expect(0, &["no longer months from day 17"]);
-    assert!(has_first_format());
-    wait_until("a brief override is stored", || {
-        set("--month-starts 3 --for 2s").code == Some(0)
-    });
-    wait_until("any removal drops it after its end", || {
-        weir(&first, "customer unset partners/other --month-starts").text();
-        has_first_format()
-    });
-
-    let _old = old_daemon(&zookeeper, Override::EXTENDED_LEVEL - 1);
-    set("--month-starts 17").fails_with("edge-old (version 0.0.9) cannot read `month_starts`");
-    set("--plan default").fails_with("edge-old");
-    with_file(
-        &first,
-        "customer import -",
-        "customer,month_starts\npartners/acme,17",
-    )
-    .fails_with("edge-old");
-    with_file(&first, "restore - --force", &backup).fails_with("edge-old");
     set("--plan gold").text();
     weir(&first, "customer set partners/Acme --suspend").expect(0, &["has no API key"]);
 }
@@ -265,17 +232,7 @@ fn the_first_extended_row_of_a_file_names_the_release_that_its_gates_need() {
         )
     };
     run("set a --month-starts 17th").expect(2, &["a number from 1 to 31"]);
-    for (words, warns) in [
-        ("set a --plan gold", false),
-        ("import rows --dry-run", true),
-        ("set a --month-starts 17", true),
-        ("import rows", false),
-    ] {
-        let ran = run(words);
-        assert_eq!(
-            (ran.code, ran.errors.contains("need Weir 0.5.0")),
-            (Some(0), warns),
-            "{words}"
-        );
+    for words in ["set a --month-starts 17", "import rows"] {
+        run(words).text();
     }
 }

@@ -8,7 +8,6 @@ use weir_testkit::{Gate, Node, Options, Ran, ZooKeeperServer, program, wait_unti
 use super::support::{
     Answers as _, Client, document, gate_alone, gate_beside, service, weir, weir_in, with_file,
 };
-use crate::support::Daemon;
 
 /// Limits with buckets that gain no token during a test.
 const LIMITS: &str = r#"
@@ -326,22 +325,6 @@ fn an_explanation_reads_a_body() {
     explain("--body body.json", "").expect(2, &["body.json: larger than"]);
     explain("--body absent.json", "").expect(2, &["absent.json: No such file"]);
     as_user(&gate, "explain sms --body body.json", "").expect(2, &["need a URL"]);
-}
-
-#[test]
-fn an_older_gate_that_ignores_the_body_is_named() {
-    let daemon = Daemon::start();
-    daemon.reply(|replies| replies.gates_text = Some("verdict   admitted".to_owned()));
-    let explain = |body| {
-        Ran::with_input(
-            daemon.weir(&["explain", "POST", "http://a/", "--body", "-"]),
-            body,
-        )
-    };
-    explain("").expect(0, &["admitted"]);
-    let refused = explain("{}");
-    assert_eq!(refused.output, "");
-    refused.fails_with("has ignored --body");
 }
 
 #[test]

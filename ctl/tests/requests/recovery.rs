@@ -41,7 +41,7 @@ fn the_newest_copy_prevails_over_an_empty_store_and_over_a_lagging_host() {
     let znodes = Znodes::connect(&replacement);
     lagging.move_to(&replacement);
     wait_until("the lagging host has stored its copy", || {
-        znodes.children("/api-keys").len() == 2 && znodes.read("/requests").is_some()
+        znodes.children("/api-keys").len() == 256 && znodes.read("/requests").is_some()
     });
     current.move_to(&replacement);
     has_saved(&lagging, "newer", "revoked");
@@ -271,17 +271,13 @@ fn change_before_the_return<T>(
 #[test]
 fn changes_of_keys_through_a_lagging_host_undo_no_lost_ones() {
     // The history names the keys of a small change. A large import has several transactions, and names none.
-    for (imported, has_table) in [(1, false), (2_000, true)] {
+    for imported in [1, 2_000] {
         let mut zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
         let [mut current, mut lagging] = Node::fleet(&zookeeper.connect_string());
         let mut away = Node::start(&zookeeper.connect_string(), "away", "");
         away.wait_until_ready();
         with_file(&current, "apply -", &document(service(), "0")).text();
         add_key(&current, "kept");
-        if has_table {
-            let znodes = Znodes::connect(&zookeeper.connect_string());
-            znodes.create(&[("/api-keys/00", r#"{"format":1,"rows":[]}"#)]);
-        }
         add_key(&current, "leaked");
         add_key(&current, "left");
         let add_known = |node: &Node, customer: &str, key: &str| {

@@ -9,9 +9,7 @@ use std::{
     time::Duration,
 };
 
-use weir_testkit::{
-    Gate, Node, Ran, Registration, ZooKeeperServer, http::Connection, program, wait_until,
-};
+use weir_testkit::{Gate, Node, Ran, ZooKeeperServer, http::Connection, program, wait_until};
 
 pub(crate) const EDGE: &str = include_str!("../../../lib/model/language/tests/fixtures/edge.toml");
 
@@ -56,12 +54,6 @@ pub(crate) fn customers(node: &Node) -> Vec<String> {
 pub(crate) fn lone_node(zookeeper: &ZooKeeperServer, path: &str) -> Node {
     let [node] = Node::fleet(&format!("{}{path}", zookeeper.connect_string()));
     node
-}
-
-/// Registers the daemon `edge-old`, which reads this level of the language, until the result is dropped.
-pub(crate) fn old_daemon(zookeeper: &ZooKeeperServer, level: u32) -> Registration {
-    const ID: &str = "00000000-0000-0000-0000-000000000009";
-    Registration::create(&zookeeper.connect_string(), ID, "edge-old", level)
 }
 
 /// Returns the lines of an HTTP head; none at the end of the stream.

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use weir_testkit::{Node, Options, ZooKeeperServer, wait_until};
 
-use super::support::{document, old_daemon, service, weir, with_file};
+use super::support::{document, service, weir, with_file};
 
 fn history(node: &Node) -> Value {
     weir(node, "history --document requests --json").json()["versions"].take()
@@ -67,11 +67,6 @@ fn requests_have_versions_of_their_own() {
     );
     assert!(versions[1]["confirmed_by"].is_object() && versions[2]["author"].is_object());
     assert_eq!(weir(&one, "history --json").json()["versions"], json!([]));
-
-    // A daemon of a version without requests files registers.
-    let _old = old_daemon(&zookeeper, 1);
-    with_file(&one, "apply -", &second)
-        .fails_with("edge-old (version 0.0.9) cannot read requests files");
 }
 
 #[test]
@@ -98,61 +93,4 @@ fn a_trial_ends_after_the_death_of_the_leader() {
             .text()
             .ends_with("4 entries change; revision 3 is in force\n")
     );
-}
-
-#[test]
-fn version_2_reaches_no_member_that_cannot_read_it() {
-    let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
-    let [node] = Node::fleet(&zookeeper.connect_string());
-    let older = document(service(), "first");
-    let newer = older.replace("version = 1", "version = 2");
-    with_file(&node, "apply -", &newer).text();
-
-    let _old = old_daemon(&zookeeper, 6);
-    let applied = with_file(&node, "apply - --json", &older).json();
-    assert_eq!(
-        applied["changes"][0]["fields"],
-        json!([{"field": "version", "before": "2", "after": "1"}])
-    );
-    let refusal = "edge-old (version 0.0.9) cannot read `version = 2`";
-    with_file(&node, "apply -", &newer).fails_with(refusal);
-    weir(&node, "rollback --document requests").fails_with(refusal);
-}
-
-#[test]
-fn blocks_and_slots_reach_no_member_that_cannot_read_them() {
-    let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
-    let [node] = Node::fleet(&zookeeper.connect_string());
-    let older = document(service(), "first")
-        + "\n[[limit]]\nname = 'new'\nroutes = 'open'\nper = 'address'\nrate = '50 requests/s'\n";
-    let _old = old_daemon(&zookeeper, 13);
-    with_file(&node, "apply -", &older).text();
-    for (lines, named) in [
-        ("block_for = '1min'", "`block_for`"),
-        ("advertise = false", "`advertise`"),
-        ("only.body.model = 'o3'", "`body` in `only` or `except`"),
-        ("[defaults]\nerror.body = 'Sorry'", "`error`"),
-        (
-            "[[service]]\nname = 'new'\nendpoints = 'http://192.0.2.1:80'\nslots.per_endpoint = 1",
-            "`slots`",
-        ),
-    ] {
-        with_file(&node, "apply -", &[&older, lines].concat())
-            .fails_with(&format!("edge-old (version 0.0.9) cannot read {named}"));
-    }
-}
-
-#[test]
-fn conditions_reach_no_member_that_cannot_read_them_through_a_rollout() {
-    let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
-    let [node] = Node::fleet(&zookeeper.connect_string());
-    let older = document(service(), "first")
-        + "\n[[limit]]\nname = 'new'\nper = 'address'\nrate = '50 requests/s'\n";
-    with_file(&node, "apply -", &older).text();
-    let _old = old_daemon(&zookeeper, 7);
-    let newer = older + "except.from = '192.0.2.0/24'";
-    for command in ["apply -", "apply - --to 10%"] {
-        with_file(&node, command, &newer)
-            .fails_with("edge-old (version 0.0.9) cannot read `except`");
-    }
 }

@@ -39,8 +39,6 @@ pub(crate) struct Replies {
     pub(crate) refusal: Option<Status>,
     /// The error for questions about gates; without one the daemon is too old for them.
     pub(crate) gates_refusal: Option<Status>,
-    /// The reply of an older gate to any question.
-    pub(crate) gates_text: Option<String>,
     /// The last request to apply.
     pub(crate) applied: Option<v1::ApplyRequest>,
     pub(crate) history: v1::HistoryReply,
@@ -295,15 +293,6 @@ impl Admin for Service {
 #[tonic::async_trait]
 impl Questions for Service {
     async fn ask(&self, _: Request<GateQuestion>) -> Result<Response<GateReply>, Status> {
-        if let Some(text) = self
-            .answer(|replies| replies.gates_text.clone())?
-            .into_inner()
-        {
-            return Ok(Response::new(GateReply {
-                text,
-                ..GateReply::default()
-            }));
-        }
         let refusal = self.answer(|replies| replies.gates_refusal.clone())?;
         Err(refusal
             .into_inner()
@@ -371,7 +360,6 @@ impl Replies {
             },
             refusal: None,
             gates_refusal: None,
-            gates_text: None,
             applied: None,
             history: v1::HistoryReply {
                 versions: vec![version(5, true, Some(42_000)), version(4, false, None)],

@@ -76,17 +76,9 @@ impl Links {
         self.peers.get(&gate).is_none_or(|peer| peer.is_silent(now))
     }
 
-    /// Returns true if a server has a link, and reads [`Message::Backup`].
-    pub(crate) fn keeps_copies(&self, gate: GateId) -> bool {
-        self.peers.get(&gate).is_some_and(|peer| !peer.lacks_copies)
-    }
-
-    /// Returns the other servers that read [`Message::Backup`].
-    pub(crate) fn with_copies(&self) -> impl Iterator<Item = GateId> {
-        self.peers
-            .keys()
-            .copied()
-            .filter(|&gate| self.keeps_copies(gate))
+    /// Returns the servers with a link.
+    pub(crate) fn linked(&self) -> impl Iterator<Item = GateId> {
+        self.peers.keys().copied()
     }
 
     /// Sends a message, if there is a link.

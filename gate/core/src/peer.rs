@@ -115,8 +115,6 @@ pub(crate) struct Peer {
     has_sent_message: bool,
     /// True if the link leads through the nodes of both hosts.
     pub(crate) is_tunnelled: bool,
-    /// True if it runs a release that keeps no copies without a fleet.
-    pub(crate) lacks_copies: bool,
     /// True if its latest status has said that it has a lease; `None` before the first one.
     had_lease: Option<bool>,
     /// The position of the latest table that was sent to it since it had a lease.

@@ -12,7 +12,7 @@ use tonic::Status;
 use tracing::info;
 use weir_experiment_host::Store;
 use weir_gate_experiments::{Live, if_present};
-use weir_model::experiment::{ExperimentId, Phase, Record, ResultPart, USERS_LEVEL};
+use weir_model::experiment::{ExperimentId, Phase, Record, ResultPart};
 use weir_system::{
     durable::{self, create_private_directory},
     in_background,
@@ -29,11 +29,9 @@ const JUDGE_LOCK: &str = "judge.lock";
 /// The directory of reports and counts.
 const RESULTS: &str = "results";
 
-/// The format of the records. A gate that finds another one keeps its arms, and leaves the file alone.
-const FORMAT: u32 = 1;
-
-/// The format while a live experiment decodes its cookie or lists users. Older gates would give those users other arms.
-const USERS_FORMAT: u32 = 2;
+/// The format of the records. Format 1 only lacks fields. A gate that finds a later one keeps its arms, and leaves the
+/// file alone.
+const FORMAT: u32 = 2;
 
 #[derive(Serialize, Deserialize)]
 struct Content {
@@ -71,13 +69,12 @@ impl Files {
             let mut records = read_records(directory)?;
             let result = change(&mut records);
             if result.is_ok() {
-                let format = match records.iter().map(Record::level).max() {
-                    Some(USERS_LEVEL..) => USERS_FORMAT,
-                    _ => FORMAT,
-                };
                 durable::replace(
                     &directory.join(RECORDS),
-                    &serde_json::to_vec(&Content { format, records })?,
+                    &serde_json::to_vec(&Content {
+                        format: FORMAT,
+                        records,
+                    })?,
                 )?;
             }
             Ok(result)
@@ -199,7 +196,7 @@ fn read_records(directory: &Path) -> io::Result<Vec<Record>> {
     // The parser's message could quote a seed.
     match serde_json::from_slice(&bytes) {
         Ok(Content {
-            format: FORMAT | USERS_FORMAT,
+            format: 1..=FORMAT,
             records,
         }) if records.iter().all(Live::can_run) => Ok(records),
         _ => Err(io::Error::other(format!(

@@ -154,7 +154,7 @@ impl Experiments for Service {
         };
         let all = self.0.alone.with_reports(records).await?.into_iter().rev();
         let experiments = all
-            .map(|(record, report)| commands::listed(request.get_ref(), &record, report))
+            .map(|(record, report)| commands::listed(&record, report))
             .collect();
         Ok(Response::new(v1::ListExperimentsReply { experiments }))
     }

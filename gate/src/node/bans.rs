@@ -60,15 +60,6 @@ impl Follower {
         }
     }
 
-    /// Lifts all bans.
-    pub(super) fn clear(&self) {
-        let empty = |index: u8| FeedBanShard {
-            index: index.into(),
-            bans: Vec::new(),
-        };
-        self.apply((0..=u8::MAX).map(empty).collect());
-    }
-
     fn replace(&self, index: u8, bans: &[Ban], shard: FeedBanShard) {
         self.admission.bans().replace(index, bans);
         let update = FeedUpdate {

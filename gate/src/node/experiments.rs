@@ -14,7 +14,7 @@ use tokio::{
     sync::oneshot,
     time::{sleep, timeout},
 };
-use tonic::{Code, Status, Streaming, transport::Channel};
+use tonic::{Status, Streaming, transport::Channel};
 use tracing::{debug, error, warn};
 use weir_gate_experiments::{FLUSH_PERIOD, Live};
 use weir_language::LANGUAGE_LEVEL;
@@ -72,6 +72,7 @@ impl Subscriber for Follower {
     async fn open(&mut self, node: Channel) -> Result<Self::Stream, Status> {
         let mut client = ExperimentFeedClient::new(node.clone());
         let request = FollowExperimentsRequest {
+            // Release 0.8.0 tests this.
             reads: LANGUAGE_LEVEL,
         };
         let mut messages = client.follow(request).await?.into_inner();
@@ -157,12 +158,8 @@ async fn send_events(channel: &Channel, parts: &RunningGate) -> Result<(), Statu
     let mut node = UserRowsClient::new(channel.clone());
     let spool = &parts.outbox.spool;
     for path in spool.list().await {
-        // An older node has no rows, and so no experiment that could need the batch.
-        if let Some(batch) = spool.read::<EventBatch>(&path).await?
-            && let Err(status) = within(REPORT_TIMEOUT, node.take(batch)).await
-            && status.code() != Code::Unimplemented
-        {
-            return Err(status);
+        if let Some(batch) = spool.read::<EventBatch>(&path).await? {
+            within(REPORT_TIMEOUT, node.take(batch)).await?;
         }
         spool.remove(path).await;
     }

@@ -19,7 +19,7 @@ pub(crate) const COPY: SavedCopy = SavedCopy {
     content: "the document and the keys",
     title: "the saved document and keys",
 };
-/// Maximum size of an update: the largest document, the most keys of an older node, and the most bans.
+/// Maximum size of an update: the largest document, some shards of keys and overrides, and the most bans.
 const MAX_UPDATE_BYTES: usize = 36 << 20;
 /// Time limit for the first update on a connection.
 const FIRST_UPDATE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -62,6 +62,7 @@ impl Subscriber for Feed {
     async fn open(&mut self, node: Channel) -> Result<Self::Stream, Status> {
         let mut client = FeedClient::new(node).max_decoding_message_size(MAX_UPDATE_BYTES);
         let request = FeedRequest {
+            // Release 0.8.0 tests this, and the next two fields.
             wants_bans: true,
             confirms_bans: true,
             reads: weir_language::LANGUAGE_LEVEL,
@@ -73,10 +74,6 @@ impl Subscriber for Feed {
     async fn follow(&mut self, stream: Self::Stream) -> Result<(), Status> {
         let (mut client, first, mut updates) = stream;
         self.has_warned = false;
-        // A node that is too old for bans would never lift those that this gate still has.
-        if first.ban_shards.is_empty() {
-            self.bans.clear();
-        }
         self.apply_and_confirm(first, &mut client).await;
         // A broken stream deserves a warning only if the next attempt fails too.
         while let Ok(Some(update)) = updates.message().await {

@@ -41,21 +41,16 @@ impl InForce {
     /// Puts all of an update in force, except for its bans. Returns true if anything may have changed.
     pub(super) fn apply(
         &mut self,
-        mut update: FeedUpdate,
+        update: FeedUpdate,
         gateway: &Gateway,
         node_socket: &Path,
     ) -> bool {
         let admission = gateway.admission();
+        // Only the saved copy of an earlier release has this field.
         if let Some(keys) = update.keys.and_then(|lines| parse(&lines, "API keys")) {
             for (index, keys) in by_shard(keys, |key: &ApiKey| ApiKey::shard_of(&key.hash)) {
                 self.keys.insert(index, json_lines::format(&keys).into());
                 admission.api_keys().replace(index, keys);
-            }
-            // A node that is too old for overrides would never remove those that this gate still has.
-            if update.override_shards.is_empty() {
-                update
-                    .override_shards
-                    .extend((0..=u8::MAX).map(|index| shard(index, &[])));
             }
         }
         let has_shards = !(update.key_shards.is_empty() && update.override_shards.is_empty());

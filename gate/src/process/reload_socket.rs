@@ -8,14 +8,9 @@ use std::{
     io::{self, Read as _, Write as _},
     os::unix::net,
     path::{Path, PathBuf},
-    thread,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
-use nix::{
-    sys::signal::{Signal, kill},
-    unistd::Pid,
-};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{UnixListener, UnixStream},
@@ -30,8 +25,6 @@ const REQUEST: u8 = b'r';
 const DONE: &str = "done";
 /// Time limit for the request of a connection. Then it is closed.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time limit for the successor of a gate without this socket to open it. Then the reload has failed.
-const OPEN_TIMEOUT: Duration = Duration::from_secs(15);
 /// Pause before another attempt to connect or to accept.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
@@ -88,15 +81,18 @@ impl ReloadRequest {
 ///
 /// If the old process goes on, or there is none.
 pub fn request_reload(variables: &BTreeMap<String, String>) -> io::Result<()> {
-    let main = variables.get("MAINPID").and_then(|pid| pid.parse().ok());
-    let (Some(path), Some(main @ 1..)) = (path(variables), main) else {
+    let Some(path) = path(variables).filter(|_| variables.contains_key("MAINPID")) else {
         return Err(io::Error::other(
             "--reload is for ExecReload= in a unit with StateDirectory=; \
              run `systemctl reload weir-gate`, or send SIGHUP",
         ));
     };
-    let mut stream = net::UnixStream::connect(&path)
-        .or_else(|_| replace_older_gate(Pid::from_raw(main), &path))?;
+    let mut stream = net::UnixStream::connect(&path).map_err(|error| {
+        io::Error::other(format!(
+            "cannot connect to {}: {error}; send SIGHUP to the gate, or restart it",
+            path.display()
+        ))
+    })?;
     let mut response = String::new();
     // An error leaves the response empty.
     let _ = (stream.write_all(&[REQUEST])).and_then(|()| stream.read_to_string(&mut response));
@@ -106,22 +102,5 @@ pub fn request_reload(variables: &BTreeMap<String, String>) -> io::Result<()> {
         error => Err(io::Error::other(format!(
             "{error}; the old process goes on"
         ))),
-    }
-}
-
-/// Reloads a release without this socket by a signal, and connects to its successor. That process needs the
-/// second reload, because it starts as the older gate's child, for which systemd would not wait at a stop.
-fn replace_older_gate(gate: Pid, path: &Path) -> io::Result<net::UnixStream> {
-    kill(gate, Signal::SIGHUP)?;
-    let deadline = Instant::now() + OPEN_TIMEOUT;
-    loop {
-        match net::UnixStream::connect(path) {
-            Ok(stream) => return Ok(stream),
-            Err(_) if Instant::now() < deadline => thread::sleep(RETRY_PAUSE),
-            Err(error) => {
-                let message = format!("no new process has opened {}: {error}", path.display());
-                return Err(io::Error::other(message));
-            }
-        }
     }
 }

@@ -100,6 +100,7 @@ async fn explain(gateway: &Gateway, question: ExplainQuestion) -> Result<GateRep
     };
     let explanation = gateway.explain(trial).await.ok_or(NO_POLICY)?;
     Ok(GateReply {
+        // Release 0.8.0 tests this.
         has_read_body: true,
         ..reply(&explanation, text::page(&explanation))?
     })

@@ -17,7 +17,7 @@ const LOOKS = new Map(Object.entries({
   "2xx": { colour: "admitted" }, "3xx": { colour: "blue" }, "4xx": { colour: "violet" }, "5xx": { colour: "bad" },
   failed: { colour: "bad", dash: DASHED }, offered: { colour: "offered", fill: "offered-fill" }, admitted: { colour: "admitted", width: 2 },
   refused: { colour: "warn" }, dropped: { colour: "warn" }, undecided: { colour: "bad", label: "refused without a count" },
-  abandoned: { colour: "offered" }, unknown: { colour: "offered", dash: DASHED },
+  abandoned: { colour: "offered" },
   would_refuse: { colour: "warn", dash: DASHED, label: "would refuse" },
   refused_elsewhere: { colour: "blue", label: "refused by other limits" }, dropped_elsewhere: { colour: "blue", label: "by other limits" },
   budget: { colour: "budget", dash: DASHED, width: 1 }, errors: { colour: "bad" },

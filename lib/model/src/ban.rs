@@ -9,8 +9,6 @@ use thiserror::Error;
 
 use crate::prefix::Prefix;
 
-/// The lowest level of the limits language whose hosts enforce bans.
-pub const BANS_LEVEL: u32 = 5;
 /// Minimum duration of a ban.
 pub const MIN_DURATION: Duration = Duration::from_secs(1);
 /// Maximum duration of a ban, so that none is forgotten.

@@ -71,7 +71,7 @@ pub struct LimitUse {
     pub name: String,
     /// The numbers, as in a file.
     pub numbers: String,
-    /// The limit's unit, such as `credits`. Older gates leave it out.
+    /// The limit's unit, such as `credits`.
     pub unit: Option<String>,
     /// The origin of the numbers.
     pub source: NumbersSource,

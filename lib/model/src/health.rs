@@ -14,9 +14,9 @@ pub const MIN_COMPARED_CLOCKS: usize = 3;
 /// The condition of a node's host. It changes rarely, so that most reports leave it out.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct HostHealth {
-    /// Its wall clock at the zero of its boot clock, in milliseconds since 1970. Older releases send none.
+    /// Its wall clock at the zero of its boot clock, in milliseconds since 1970.
     pub boot_unix_ms: Option<i64>,
-    /// A hash of its address, which tells it from a copy with the same identity; 0 from older releases.
+    /// A hash of its address, which tells it from a copy with the same identity.
     pub machine: u64,
     /// True if writes to its state directory fail, hang or are slow.
     pub has_bad_disk: bool,

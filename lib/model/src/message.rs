@@ -107,7 +107,7 @@ pub struct LimitReport {
     /// The end of that grant, on the node's clock.
     pub expires: Nanos,
     /// The average admitted rate while the limit was calm, in whole tokens per second. It is 0 unless the limit
-    /// [prefers known sources](crate::Limit::prefers_known), and for hosts of older releases.
+    /// [prefers known sources](crate::Limit::prefers_known), and for hosts that report none.
     pub usual: u64,
 }
 
@@ -172,7 +172,7 @@ pub struct Ack {
     pub holds: bool,
     /// True if the node stores the register of this position and does not abstain.
     pub votes: bool,
-    /// The version of the partition table that the node stores. Older releases store none.
+    /// The version of the partition table that the node stores.
     pub partitions: Version,
 }
 
@@ -227,6 +227,19 @@ pub enum FromNode {
     Refuse(Refuse),
     /// Answers a [`CampaignRequest`].
     Promise(Promise),
+}
+
+impl FromNode {
+    /// Returns the node that has sent it.
+    #[must_use]
+    pub const fn sender(&self) -> NodeId {
+        match self {
+            Self::Report(Report { node, .. })
+            | Self::Ack(Ack { node, .. })
+            | Self::Refuse(Refuse { node, .. })
+            | Self::Promise(Promise { node, .. }) => *node,
+        }
+    }
 }
 
 /// A message from the leader to a node.

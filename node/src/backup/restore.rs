@@ -10,11 +10,7 @@ use weir_coord::zookeeper::{
     backup::{Action, Activation, Contents, Plan, Step, Subject},
     table::{Change, ChangeError, Outcome, Row},
 };
-use weir_experiment_host::commands::ability_of;
-use weir_language::{
-    requests::{self, Scope},
-    splits,
-};
+use weir_language::splits;
 use weir_model::world::WorldRecord;
 use weir_proto::admin::v1::{self, admin_server::Admin as _};
 use weir_system::in_background;
@@ -84,7 +80,7 @@ pub(super) async fn restore(
     {
         return attempt(upload, None).await;
     }
-    let step = world::step(&copy).await?;
+    let step = world::step();
     let mut reply = match attempt(upload.clone(), record).await {
         // With the record the leader has begun to change documents itself.
         Err(_) if !world::lacks_record(&copy.world().stored()) => {
@@ -234,7 +230,7 @@ async fn plan(
     planned.await
 }
 
-/// Makes the checks of `weir apply` and `weir experiment start`, so that no host receives what it cannot read.
+/// Makes the checks of `weir apply`, so that no host receives what it cannot read.
 /// Returns the reply that describes the plan.
 async fn check(
     copy: &LocalCopy,
@@ -265,28 +261,8 @@ async fn check(
     if let Some(requests) = plan.requests() {
         show(Subject::Requests, copy.apply(dry_run(requests)).await)?;
     }
-    copy.check_room_for_keys(&copy.known_keys(), plan.key_count)
-        .await?;
-    if !plan.overrides.is_empty() {
-        copy.check_readers_of_overrides().await?;
-        let in_force = copy
-            .document()
-            .borrow()
-            .as_ref()
-            .map(|document| document.stored.text.clone());
-        let text = plan
-            .requests()
-            .map(|restored| restored.text.clone())
-            .or(in_force);
-        let parse = move || requests::parse(&text?, Scope::Fleet).ok();
-        let requests = in_background(parse).await.unwrap_or_default();
-        copy.check_readers_of(&plan.overrides, &requests).await?;
-    }
-    if let Some(level) = plan.level_of_experiments() {
-        let absent = copy
-            .check_readers_of_experiments(level, ability_of(level))
-            .await?;
-        reply.warnings.extend(absent);
+    if plan.starts_experiments() {
+        reply.warnings.extend(copy.check_readers(None).await?);
     }
     Ok(reply)
 }

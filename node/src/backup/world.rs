@@ -6,7 +6,7 @@
 use tonic::Status;
 use weir_coord::zookeeper::StoredWorld;
 use weir_coord_core::world::RegionState;
-use weir_model::world::{WORLD_LEVEL, WorldRecord};
+use weir_model::world::WorldRecord;
 use weir_proto::{admin::v1, backup::WORLD_RECORD, regions::v1::Record};
 use weir_system::unix_ms;
 
@@ -51,16 +51,15 @@ pub(super) fn followed_source(stored: &StoredWorld) -> Option<&str> {
     (!state.is_source()).then_some(&state.record().source)
 }
 
-/// Returns the step that adds a record, if all hosts can read it.
-pub(super) async fn step(copy: &LocalCopy) -> Result<v1::RestoreStep, Status> {
-    copy.check_readers(WORLD_LEVEL, "belong to a world").await?;
-    Ok(v1::RestoreStep {
+/// Returns the step that adds a record.
+pub(super) fn step() -> v1::RestoreStep {
+    v1::RestoreStep {
         subject: "world".to_owned(),
         action: "add".to_owned(),
         count: 1,
         description: "the record of the world, without a portion".to_owned(),
         changes: Vec::new(),
-    })
+    }
 }
 
 /// Stores a record under the fleet's present identity, unless the fleet has got one meanwhile.

@@ -9,7 +9,7 @@ use weir_system::{in_background, random_id};
 use super::{BannedPrefixes, Bans, InForce};
 
 /// The generation of the copy that each gate has confirmed, by the number of its stream. It has only the open
-/// streams of gates that confirm bans.
+/// streams.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Confirmations(watch::Sender<BTreeMap<u64, u64>>);
 
@@ -74,40 +74,31 @@ impl Drop for Receipts {
 /// The state of one gate's stream.
 #[derive(Debug)]
 pub(crate) struct BanFeed {
-    /// `None` for a gate that enforces no bans.
-    in_force: Option<watch::Receiver<InForce>>,
+    in_force: watch::Receiver<InForce>,
     /// The shards that the gate has; empty before the first update.
     sent: Vec<BannedPrefixes>,
-    /// `None` for a gate that confirms no bans.
-    receipts: Option<Receipts>,
+    receipts: Receipts,
 }
 
 impl BanFeed {
     /// Begins a stream. A gate replaces its bans with the first update, so that should have all of them.
-    pub(crate) async fn open(bans: Option<Bans>, confirms: bool) -> Self {
-        if let Some(bans) = &bans {
-            bans.wait_until_loaded().await;
-        }
-        let confirming = bans.as_ref().filter(|_| confirms);
+    pub(crate) async fn open(bans: Bans) -> Self {
+        bans.wait_until_loaded().await;
         Self {
-            receipts: confirming.map(|bans| Receipts::new(bans.confirmations.clone())),
-            in_force: bans.map(|bans| bans.in_force()),
+            receipts: Receipts::new(bans.confirmations.clone()),
+            in_force: bans.in_force(),
             sent: Vec::new(),
         }
     }
 
     /// Returns the shards that have changed and their receipt, and notes them as sent.
     pub(crate) async fn take_unsent(&mut self) -> (Vec<FeedBanShard>, Option<BanReceipt>) {
-        let Some(in_force) = &mut self.in_force else {
-            return (Vec::new(), None);
-        };
         let InForce {
             shards: latest,
             stored,
             ..
-        } = in_force.borrow_and_update().clone();
-        let receipts = self.receipts.as_mut();
-        let receipt = receipts.and_then(|receipts| receipts.take_unsent(stored.generation()));
+        } = self.in_force.borrow_and_update().clone();
+        let receipt = self.receipts.take_unsent(stored.generation());
         let sent = std::mem::replace(&mut self.sent, latest.clone());
         in_background(move || {
             let is_unsent = |(index, shard): &(usize, &BannedPrefixes)| {
@@ -123,12 +114,9 @@ impl BanFeed {
 
     /// Waits until the bans may have changed.
     pub(crate) async fn changed(&mut self) {
-        if let Some(in_force) = &mut self.in_force
-            && in_force.changed().await.is_ok()
-        {
-            return;
+        if self.in_force.changed().await.is_err() {
+            pending().await
         }
-        pending().await
     }
 }
 

@@ -136,11 +136,9 @@ impl v1::bans_server::Bans for BansService {
         let check = |ban| messages::check_ban(ban, &self.bans.default_origin, now_ms);
         let bans = messages::check_all(request.bans, check)?;
         let admitted = Admitted::new(bans, &self.bans.protection());
-        let old_members = ask(self.request_sender.clone(), DaemonRequest::WithoutBans).await;
         let mut reply = v1::BanReply {
             protected: admitted.protected,
             default_origin: self.bans.default_origin.to_string(),
-            old_members: old_members.unwrap_or_default(),
             open_management: self.bans.open_management.to_vec(),
             region: self.bans.in_force.borrow().region().map(str::to_owned),
             ..v1::BanReply::default()

@@ -146,8 +146,6 @@ pub enum Coordinator {
 /// The settings of a fleet's member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FleetSettings {
-    /// True if the file has `[coordinator] commit = "zookeeper"`, which has no effect any more.
-    pub has_old_commit: bool,
     /// `[zookeeper]`.
     pub zookeeper: ZooKeeperSettings,
     /// `[grpc]`.

@@ -32,7 +32,7 @@ const WEIGHT: RangeInclusive<u64> = 1..=1_000;
 /// The kind of coordinator, without the settings of other tables.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
-    ZooKeeper { has_old_commit: bool },
+    ZooKeeper,
     Embedded,
 }
 
@@ -51,7 +51,7 @@ pub(super) fn read(mut root: Table<'_>, host: &Host, overrides: &Overrides) -> O
     let node = node(&mut root, host, overrides);
     let admin_socket = admin_socket(&mut root, overrides);
     let coordinator = match kind {
-        Some(Kind::ZooKeeper { has_old_commit }) => zookeeper(&mut root, has_old_commit, overrides),
+        Some(Kind::ZooKeeper) => zookeeper(&mut root, overrides),
         Some(Kind::Embedded) => embedded(&mut root),
         None => {
             let _unread = (root.optional("zookeeper"), root.optional("grpc"));
@@ -89,30 +89,32 @@ pub(super) fn read(mut root: Table<'_>, host: &Host, overrides: &Overrides) -> O
 
 fn coordinator_kind(root: &mut Table<'_>) -> Option<Kind> {
     let Some(mut table) = root.table("coordinator") else {
-        return Some(Kind::ZooKeeper {
-            has_old_commit: false,
-        });
+        return Some(Kind::ZooKeeper);
     };
     let is_embedded = table.optional("kind").map_or(Some(false), |kind| {
         kind.one_of(&[("zookeeper", false), ("embedded", true)])
     });
-    let value = table.optional("commit");
-    let has_old_commit = value.as_ref().map_or(Some(false), |value| {
-        value.one_of(&[("quorum", false), ("zookeeper", true)])
-    });
-    if let (Some(true), Some(value)) = (is_embedded, value) {
-        value.key_error(
-            Diagnostic::new("`commit` does not apply to the embedded coordinator")
+    if let Some(commit) = table.optional("commit") {
+        if commit.one_of(&[("quorum", false), ("zookeeper", true)]) == Some(true) {
+            commit.warning(
+                Diagnostic::new(
+                    "`commit = \"zookeeper\"` has no effect: a majority of voters commits",
+                )
                 .suggest("remove it"),
-        );
+            );
+        }
+        if is_embedded == Some(true) {
+            commit.key_error(
+                Diagnostic::new("`commit` does not apply to the embedded coordinator")
+                    .suggest("remove it"),
+            );
+        }
     }
     table.finish();
     Some(if is_embedded? {
         Kind::Embedded
     } else {
-        Kind::ZooKeeper {
-            has_old_commit: has_old_commit?,
-        }
+        Kind::ZooKeeper
     })
 }
 
@@ -270,15 +272,10 @@ fn admin_socket(root: &mut Table<'_>, overrides: &Overrides) -> Option<PathBuf> 
     None
 }
 
-fn zookeeper(
-    root: &mut Table<'_>,
-    has_old_commit: bool,
-    overrides: &Overrides,
-) -> Option<Coordinator> {
+fn zookeeper(root: &mut Table<'_>, overrides: &Overrides) -> Option<Coordinator> {
     let zookeeper = zookeeper_settings(root, overrides);
     let grpc = grpc_settings(root, overrides);
     Some(Coordinator::ZooKeeper(FleetSettings {
-        has_old_commit,
         zookeeper: zookeeper?,
         grpc: grpc?,
     }))

@@ -135,7 +135,6 @@ fn every_key_is_read() {
     );
     assert_eq!(config.admin_socket, Path::new("/tmp/node1/node.sock"));
     let expected = Coordinator::ZooKeeper(FleetSettings {
-        has_old_commit: true,
         zookeeper: ZooKeeperSettings {
             servers: "198.18.0.10:2181".to_owned(),
             session_timeout: Duration::from_secs(1),
@@ -192,15 +191,9 @@ fn defaults_match_the_documentation() {
         ("edge-1", 1)
     );
     assert_eq!(config.node.user, None);
-    let Coordinator::ZooKeeper(FleetSettings {
-        has_old_commit,
-        zookeeper,
-        grpc,
-    }) = config.coordinator
-    else {
+    let Coordinator::ZooKeeper(FleetSettings { zookeeper, grpc }) = config.coordinator else {
         panic!("the default coordinator is ZooKeeper")
     };
-    assert!(!has_old_commit);
     assert_eq!(zookeeper.servers, "zk1:2181,zk2:2182,[2001:db8::1]:2181");
     assert_eq!(zookeeper.session_timeout, DEFAULT_SESSION_TIMEOUT);
     assert_eq!(grpc.advertise, "192.0.2.1:7946");

@@ -10,7 +10,6 @@ use weir_coord::{
     traces::TARGET,
     zookeeper::{PolicyError, Publication, ZooKeeperHandle},
 };
-use weir_coord_core::record::LiveNode;
 use weir_language::{Outcome, Severity, splits};
 use weir_model::{
     Policy, PolicyDocument, PolicyVersion, change::changes, names::join_names,
@@ -26,12 +25,11 @@ use super::{
 };
 use crate::{
     experiments::Follower,
-    requests::OLDEST_LEVEL,
     rpc::{
         Reply, author,
         versions::{
-            change_to_proto, failed_change, lines, lost_state, policy_status, rollout_warning,
-            trial_time,
+            change_to_proto, check_need, failed_change, lines, lost_state, policy_status,
+            rollout_warning, trial_time,
         },
     },
 };
@@ -66,8 +64,11 @@ impl Daemon {
         };
         // The leader may be one of the daemons that cannot read the document.
         let readers = self.coordination.fleet().map_or(&[][..], Fleet::live);
-        if let Err(reason) = check_readers(readers, need.as_ref()) {
-            return drop(reply_to.send(Reply::Refused(Status::failed_precondition(reason))));
+        if let Err(status) = check_need(
+            need.as_ref(),
+            readers.iter().map(|live| (&live.record, None)),
+        ) {
+            return drop(reply_to.send(Reply::Refused(status)));
         }
         let records = self
             .experiments
@@ -75,7 +76,7 @@ impl Daemon {
             .map(Follower::records)
             .unwrap_or_default();
         let stored = with_running_arms(&document, &records);
-        // An older leader does not check this.
+        // A leader of release 0.8.0 does not check this.
         if let Err(status) = check_slots(&self.host_slots(), "the file", &policy, &stored) {
             return drop(reply_to.send(Reply::Refused(status)));
         }
@@ -96,7 +97,6 @@ impl Daemon {
             Ok(of_portion) => warnings.extend(of_portion),
             Err(status) => return drop(reply_to.send(Reply::Refused(status))),
         }
-        let need = need.filter(|need| need.level > OLDEST_LEVEL);
         warnings.extend(need.and_then(|need| self.absent_readers(&need)));
         let in_force = self.policy_in_force();
         let current = in_force.map_or(PolicyVersion(0), |active| active.version);
@@ -257,26 +257,6 @@ impl Daemon {
     }
 }
 
-/// Returns an error that lists running daemons which are too old to read this document.
-pub(super) fn check_readers(
-    live: &[LiveNode],
-    need: Option<&weir_language::Need>,
-) -> Result<(), String> {
-    let Some(need) = need else { return Ok(()) };
-    let records = live.iter().map(|live| &live.record);
-    let old: Vec<String> = records
-        .filter(|record| record.reads < need.level)
-        .map(|record| format!("{} (version {})", record.name, record.version))
-        .collect();
-    let Some(named) = join_names(old) else {
-        return Ok(());
-    };
-    Err(format!(
-        "{named} cannot read {}; upgrade Weir there first, or write the limits without it",
-        need.what
-    ))
-}
-
 /// Waits until ZooKeeper shows the version as active.
 pub(super) async fn wait_until_active(
     zookeeper: &ZooKeeperHandle,
@@ -302,47 +282,4 @@ pub(super) fn change_list(before: &Policy, after: &Policy) -> Vec<v1::LimitChang
             ..change_to_proto("", name, change)
         })
         .collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use weir_coord_core::record::LiveRecord;
-    use weir_model::{Incarnation, NodeId};
-
-    use super::*;
-
-    fn live(name: &str, record: &str) -> LiveNode {
-        let record = format!(
-            "{{\"node\":\"{}\",\"name\":\"{name}\",\"address\":\"\",\"version\":\"0.1.0\",\"weight\":1,\
-             \"boot_id\":\"\"{record}}}",
-            NodeId::from_u128(1)
-        );
-        let record: LiveRecord = serde_json::from_str(&record).unwrap();
-        LiveNode {
-            record,
-            incarnation: Incarnation(1),
-        }
-    }
-
-    #[test]
-    fn a_document_that_a_member_cannot_read_is_refused() {
-        let need = |lines: &str| {
-            let limit = "version = 1\n[[limit]]\nname = \"a\"\nrate = \"9 packets/s\"\n";
-            weir_language::check(&format!("{limit}{lines}")).need
-        };
-        let new = need("except = []\n");
-        let old = need("from = [\"192.0.2.1\"]\n");
-        let (before, now) = (live("edge-1", ""), live("edge-2", ",\"reads\":1"));
-        assert_eq!(
-            check_readers(std::slice::from_ref(&now), new.as_ref()),
-            Ok(())
-        );
-        let both = [now, before];
-        assert_eq!(check_readers(&both, old.as_ref()), Ok(()));
-        let refused = check_readers(&both, new.as_ref()).unwrap_err();
-        assert!(
-            refused.starts_with("edge-1 (version 0.1.0) cannot read `except`;"),
-            "{refused}"
-        );
-    }
 }

@@ -90,7 +90,6 @@ impl Enforcement {
         let saved = state_file.policy();
         let saved = saved.and_then(|(version, text)| parse(scope, version, &text));
         let mut host = LocalHost::new(node, dataplane, state_file);
-        host.remove_offender_limit();
         let limits = HostLimits::new(config, saved, &mut host, weir_loader::now());
         host.staging.stop_waiting();
         Self {

@@ -12,7 +12,7 @@ use weir_proto::admin::v1;
 
 use super::{
     Coordination, Daemon,
-    apply::{change_list, check_readers, wait_until_active},
+    apply::{change_list, wait_until_active},
     experiments::{authored_policy, with_running_arms},
     lists::ListCheck,
     room::check_slots,
@@ -20,7 +20,9 @@ use super::{
 use crate::{
     rpc::{
         Reply, author,
-        versions::{check_rollback, entry_to_proto, failed_change, lines, policy_status},
+        versions::{
+            check_need, check_rollback, entry_to_proto, failed_change, lines, policy_status,
+        },
     },
     slots::HostSlots,
 };
@@ -215,7 +217,10 @@ async fn roll_back(
         }
     };
     let checked = weir_language::check(weir_language::splits::base(&document));
-    check_readers(readers, checked.need.as_ref()).map_err(Status::failed_precondition)?;
+    check_need(
+        checked.need.as_ref(),
+        readers.iter().map(|live| (&live.record, None)),
+    )?;
     let policy = checked.into_result().map_err(|problems| {
         let problems = lines(&problems);
         let message = format!("revision {target} is no longer a valid document:\n{problems}");

@@ -54,7 +54,6 @@ use weir_coord::{
 use weir_coord_core::{member::HostUpdate, trial::Countdown};
 use weir_model::{
     Incarnation, Limit, PolicyDocument, PolicyVersion,
-    ban::BANS_LEVEL,
     message::{FromNode, ToNode},
 };
 use weir_proto::admin::v1;
@@ -638,6 +637,7 @@ impl Daemon {
                     .trial_watch
                     .problem(&self.node_info.name, self.clock.steady());
                 let status = v1::StatusReply {
+                    // Release 0.8.0 tests this.
                     requests_version: requests.map(|(version, _)| version),
                     has_unreadable_requests: requests
                         .is_some_and(|(_, is_unreadable)| is_unreadable),
@@ -724,11 +724,6 @@ impl Daemon {
             }
             DaemonRequest::LimitBans(reply_to) => {
                 let _ = reply_to.send(self.bans.limit_bans());
-            }
-            DaemonRequest::WithoutBans(reply_to) => {
-                let live = self.coordination.fleet().map_or(&[][..], Fleet::live);
-                let old = live.iter().filter(|live| live.record.reads < BANS_LEVEL);
-                let _ = reply_to.send(old.map(|live| live.record.name.clone()).collect());
             }
             DaemonRequest::Metrics(reply_to) => {
                 let snapshot = Snapshot::take(

@@ -146,7 +146,6 @@ impl Experiments for ExperimentsService {
         let mut experiments = Vec::new();
         for record in records.iter().rev() {
             experiments.push(listed(
-                request.get_ref(),
                 record,
                 report(&FleetStore(store.clone()), record.id).await?,
             ));

@@ -1,13 +1,13 @@
 //! The start of an experiment, from a file or from `weir apply --to`.
 
-use tonic::{Code, Status};
+use tonic::Status;
 use tracing::info;
 use weir_coord::zookeeper::{InForce, PolicyError, RECORD_BYTES_MAX};
 use weir_experiment_host::commands;
 use weir_language::experiment::{self, Documents, with_arms};
 use weir_model::{
     PolicyVersion,
-    experiment::{ADDRESS_KEY, Experiment, Record, Start, USERS_LEVEL, Unit},
+    experiment::{ADDRESS_KEY, Experiment, Record, Start, Unit},
 };
 use weir_proto::{admin::v1, gate::v1::FiguresQuestion};
 use weir_system::in_background;
@@ -32,8 +32,7 @@ pub(super) async fn start(
     let store = copy.store();
     let in_force = settled(store).await.map_err(status)?;
     let (asked, documents) = (request.clone(), in_force.clone());
-    let (mut experiment, mut warnings) =
-        in_background(move || definition(&asked, &documents)).await?;
+    let (experiment, warnings) = in_background(move || definition(&asked, &documents)).await?;
     if let Some(version) = in_force
         .limits_on_trial
         .filter(|_| experiment.changes_packets())
@@ -49,33 +48,20 @@ pub(super) async fn start(
         copy.check_losses(in_force.requests.version, request.document.clone())
             .await?;
     }
-    warnings.extend(adapt_to_older_hosts(copy, &mut experiment).await?);
-    let level = experiment.level();
-    warnings.extend(
-        copy.check_readers_of_experiments(level, commands::ability_of(level))
-            .await?,
-    );
     check_descriptors(&experiment, admin).await?;
     let start = commands::prepare(experiment, &request)?;
     let slots = HostSlots::read(store).await.map_err(status)?;
     for _ in 0..MAX_ATTEMPTS {
         let mut all = store.experiments().await.map_err(status)?;
-        let warnings = [warnings.clone(), start.warnings(&all.records)].concat();
+        let of_records = start.warnings(&all.records);
         let (start, documents) = (start.clone(), in_force.clone());
         let slots = slots.clone();
         let admitted =
             in_background(move || Ok((admit(start, &mut all.records, &documents, &slots)?, all)));
         let admitted: Result<_, String> = admitted.await;
         let ((record, need), all) = admitted.map_err(Status::failed_precondition)?;
-        // Its layer may decode the cookie.
-        if record.level() > level {
-            copy.check_readers_of_experiments(record.level(), commands::ability_of(record.level()))
-                .await?;
-        }
-        if let Some(need) = need.filter(|need| need.level > level) {
-            copy.check_readers(need.level, &format!("read {}", need.what))
-                .await?;
-        }
+        let absent = copy.check_readers(need.as_ref()).await?;
+        let warnings = [warnings.clone(), Vec::from_iter(absent), of_records].concat();
         if request.dry_run {
             return Ok((record, warnings));
         }
@@ -88,30 +74,6 @@ pub(super) async fn start(
     Err(Status::unavailable(
         "other changes came first, again and again",
     ))
-}
-
-/// Leaves the cookie undecoded if a member may be too old for that, and returns a warning that names the host. The
-/// file has no new key, so it must start in a fleet of mixed releases too.
-async fn adapt_to_older_hosts(
-    copy: &LocalCopy,
-    experiment: &mut Experiment,
-) -> Result<Option<String>, Status> {
-    if !experiment.decodes_cookie {
-        return Ok(None);
-    }
-    match copy
-        .check_readers_of_experiments(USERS_LEVEL, "decode cookies")
-        .await
-    {
-        Err(refusal) if refusal.code() == Code::FailedPrecondition => {
-            experiment.decodes_cookie = false;
-            Ok(Some(format!(
-                "the cookie is not decoded, so calls must name each user as the Cookie header does: {}",
-                refusal.message()
-            )))
-        }
-        checked => checked.map(|_absent| None),
-    }
 }
 
 /// Reads the experiment of a request, with the warnings about its file.

@@ -7,10 +7,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 use weir_coord::zookeeper::table::{Row, SHARDS, Shard, Snapshot};
 use weir_language::json_lines;
-use weir_model::{
-    requests::Override,
-    world::{Portion, WORLD_LEVEL},
-};
+use weir_model::world::Portion;
 use weir_proto::gate::v1::{
     BanReceipt, ConfirmBansReply, FeedDocument, FeedRequest, FeedShard, FeedUpdate,
     feed_server::{Feed, FeedServer},
@@ -57,17 +54,12 @@ impl Feed for FeedService {
         // While an update waits for a slow gate, later changes merge into one.
         let (sender, updates) = mpsc::channel(1);
         let copy = self.copy.clone();
-        let FeedRequest {
-            wants_bans,
-            reads,
-            confirms_bans,
-        } = request.into_inner();
+        let reads = request.get_ref().reads;
         self.old_gates.admit(reads)?;
-        let bans = wants_bans.then(|| self.bans.clone());
-        let bans = BanFeed::open(bans, confirms_bans);
+        let bans = BanFeed::open(self.bans.clone());
         let feed = async move {
             tokio::select! {
-                _ = send_changes(copy, bans, reads, &sender) => {}
+                _ = send_changes(copy, bans, &sender) => {}
                 () = sender.closed() => {}
             }
         };
@@ -88,18 +80,15 @@ impl Feed for FeedService {
 async fn send_changes(
     mut copy: LocalCopy,
     bans: impl Future<Output = BanFeed>,
-    reads: u32,
     sender: &mpsc::Sender<Result<FeedUpdate, Status>>,
 ) -> Option<()> {
     copy.loaded().await?;
     let mut bans = bans.await;
     let (mut keys, mut overrides) = (ShardFeed::new(), ShardFeed::new());
-    // A gate refuses a whole shard if it cannot read one line.
-    let is_readable = move |one: &Override| reads >= Override::EXTENDED_LEVEL || !one.is_extended();
     let mut documents = DocumentFeed::default();
     loop {
         let mut permit = sender.reserve().await.ok()?;
-        let document = documents.take_unsent(&mut copy, reads);
+        let document = documents.take_unsent(&mut copy);
         let latest_keys = copy.keys.borrow_and_update().clone()?;
         keys.note(&latest_keys.keys);
         let (ban_shards, ban_receipt) = bans.take_unsent().await;
@@ -108,19 +97,15 @@ async fn send_changes(
             ban_receipt,
             ..FeedUpdate::default()
         };
-        if reads >= Override::LEVEL {
-            overrides.note(&copy.overrides.borrow_and_update());
-            loop {
-                update.key_shards = keys.take_some(|_| true).await;
-                update.override_shards = overrides.take_some(is_readable).await;
-                if keys.unsent.is_empty() && overrides.unsent.is_empty() {
-                    break;
-                }
-                permit.send(Ok(mem::take(&mut update)));
-                permit = sender.reserve().await.ok()?;
+        overrides.note(&copy.overrides.borrow_and_update());
+        loop {
+            update.key_shards = keys.take_some().await;
+            update.override_shards = overrides.take_some().await;
+            if keys.unsent.is_empty() && overrides.unsent.is_empty() {
+                break;
             }
-        } else if !mem::take(&mut keys.unsent).is_empty() {
-            update.keys = Some(in_background(move || json_lines::format(latest_keys.all())).await);
+            permit.send(Ok(mem::take(&mut update)));
+            permit = sender.reserve().await.ok()?;
         }
         update.document = document;
         match update == FeedUpdate::default() {
@@ -149,11 +134,11 @@ struct DocumentFeed {
 }
 
 impl DocumentFeed {
-    /// Returns both for a gate with the level `reads`, if either has changed.
-    fn take_unsent(&mut self, copy: &mut LocalCopy, reads: u32) -> Option<FeedDocument> {
+    /// Returns both if either has changed.
+    fn take_unsent(&mut self, copy: &mut LocalCopy) -> Option<FeedDocument> {
         let is_new = unsent(&copy.document.borrow_and_update(), &mut self.document).is_some();
         let document = self.document.as_ref()?;
-        let portion = copy.portion_for(document).filter(|_| reads >= WORLD_LEVEL);
+        let portion = copy.portion_for(document);
         let has_new_portion = mem::replace(&mut self.portion, portion) != self.portion;
         (is_new || has_new_portion).then(|| FeedDocument {
             version: document.stored.version.0,
@@ -186,11 +171,8 @@ impl<R: Row> ShardFeed<R> {
         }
     }
 
-    /// Returns the shards for one update, with the rows that the gate can read.
-    async fn take_some(
-        &mut self,
-        is_readable: impl Fn(&R) -> bool + Send + 'static,
-    ) -> Vec<FeedShard> {
+    /// Returns the shards for one update.
+    async fn take_some(&mut self) -> Vec<FeedShard> {
         let mut taken = Vec::new();
         let mut rows = 0;
         while rows < ROWS_PER_UPDATE
@@ -199,9 +181,9 @@ impl<R: Row> ShardFeed<R> {
             rows += shard.rows().len();
             taken.push((index, shard));
         }
-        let encoded = taken.into_iter().map(move |(index, shard)| FeedShard {
+        let encoded = taken.into_iter().map(|(index, shard)| FeedShard {
             index,
-            lines: json_lines::format(shard.rows().iter().filter(|row| is_readable(row))),
+            lines: json_lines::format(shard.rows()),
         });
         in_background(|| encoded.collect()).await
     }

@@ -7,7 +7,7 @@ use tonic::{Status, Streaming};
 use tracing::info;
 use weir_coord::zookeeper::table::Change;
 use weir_language::requests::Catalog;
-use weir_model::requests::{ApiKey, ImportReport, RevokedKeys};
+use weir_model::requests::{ImportReport, RevokedKeys};
 use weir_proto::{admin::v1, import::Assembly};
 use weir_system::in_background;
 
@@ -63,12 +63,6 @@ impl LocalCopy {
             Ok::<_, Status>((new, report))
         })
         .await?;
-        if new.iter().any(|key| key.expires_at_seconds.is_some()) {
-            self.check_readers(ApiKey::EXPIRY_LEVEL, "accept keys that expire")
-                .await?;
-        }
-        self.check_room_for_keys(&stored, stored.keys.count() + new.len())
-            .await?;
         if !is_dry_run && !new.is_empty() {
             info!(count = new.len(), author, "importing API keys");
             self.editions().prepare_change(Subject::Keys).await?;
@@ -97,7 +91,7 @@ impl LocalCopy {
         let (document, keys, absent, copy) = tokio::try_join!(
             self.in_force(),
             self.stored_keys(),
-            self.check_readers_of_overrides(),
+            self.warn_of_absent_members(),
             latest
         )?;
         let in_force = document.clone();
@@ -114,7 +108,6 @@ impl LocalCopy {
             }
         })
         .await?;
-        self.check_readers_of(&new, &document.requests).await?;
         report.warnings.extend(absent);
         let too_small = self.warn_of_small_overrides(&new, document);
         report.warnings.extend(too_small.await);

@@ -25,11 +25,6 @@ impl LocalCopy {
             stored.shard(ApiKey::shard_of(&key.hash)),
         );
         checked.map_err(|error| Status::invalid_argument(error.to_string()))?;
-        if key.expires_at_seconds.is_some() {
-            self.check_readers(ApiKey::EXPIRY_LEVEL, "accept keys that expire")
-                .await?;
-        }
-        self.check_room_for_keys(&stored, count + 1).await?;
         self.editions().prepare_change(Subject::Keys).await?;
         self.store.add_key(stored, &key).await.map_err(status)?;
         let author = author.map(|author| author.name);
@@ -74,23 +69,6 @@ impl LocalCopy {
             );
         }
         Ok(keys)
-    }
-
-    /// Returns an error if this number of keys needs the table, and a member may be unable to read that.
-    pub(crate) async fn check_room_for_keys(
-        &self,
-        stored: &KeySet,
-        count: usize,
-    ) -> Result<(), Status> {
-        let what = format!("read {count} API keys");
-        if stored.moves_at(count)
-            && let Some(names) = self.absent_readers(ApiKey::TABLE_LEVEL, &what).await?
-        {
-            return Err(Status::failed_precondition(format!(
-                "not running, and perhaps too old to {what}: {names}; start or remove these members first"
-            )));
-        }
-        Ok(())
     }
 
     pub(super) async fn stored_keys(&self) -> Result<KeySet, Status> {

@@ -17,7 +17,7 @@ mod versions;
 
 pub use copy::{DocumentWatch, LocalCopy, RecordsWatch, RequestsDocument, services_of};
 pub use feed::FeedService;
-pub(crate) use old_gates::{OLDEST_LEVEL, OldGates};
+pub(crate) use old_gates::OldGates;
 pub(crate) use revoked::FILE as REVOKED_FILE;
 pub(crate) use saved::FILE;
 pub use service::RequestsService;

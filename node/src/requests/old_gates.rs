@@ -6,11 +6,12 @@ use std::time::{Duration, Instant};
 use tokio::{sync::watch, time::sleep};
 use tonic::Status;
 use tracing::warn;
-use weir_coord::zookeeper::{OLDEST_RELEASE, RequestsStore};
+use weir_coord::zookeeper::RequestsStore;
+use weir_coord_core::release::OLDEST_RELEASE;
 use weir_language::LANGUAGE_LEVEL;
 
 /// The language level of [`OLDEST_RELEASE`].
-pub(crate) const OLDEST_LEVEL: u32 = 17;
+const OLDEST_LEVEL: u32 = 17;
 /// Time after its last attempt for which a refused gate counts as running. It tries ten times a second.
 const REFUSAL_LASTS: Duration = Duration::from_secs(3);
 /// Time between two checks of the registration, which a new session replaces.

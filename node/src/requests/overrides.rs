@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use tonic::Status;
 use tracing::info;
-use weir_clock::{corrected_ms, passed_ms};
+use weir_clock::corrected_ms;
 use weir_console::{Filter, Listing};
 use weir_coord::zookeeper::{
     KeySet,
@@ -16,7 +16,7 @@ use weir_language::{
 };
 use weir_model::{
     customer_report::OverrideReport,
-    requests::{Override, Requests, Setting},
+    requests::{Override, Requests},
 };
 use weir_proto::admin::v1;
 
@@ -42,7 +42,6 @@ impl LocalCopy {
         let (new, mut reply, document) = self
             .check_edit(shards, |edit| edit.add(request.requested()))
             .await?;
-        self.check_readers_of(&new, &document.requests).await?;
         self.change_overrides(new.iter().cloned().map(Change::Put).collect())
             .await?;
         log(&new, request.author, "override set");
@@ -66,26 +65,10 @@ impl LocalCopy {
             key: one.customer.clone(),
             origin: Some(one.setting.subject().to_owned()),
         };
-        self.change_overrides(old.iter().map(removal).chain(self.sweeps()).collect())
+        self.change_overrides(old.iter().map(removal).collect())
             .await?;
         log(&old, request.author, "override removed");
         Ok(reply)
-    }
-
-    /// Returns a change without effect for each extended override that has ended. It drops the ended rows of the znode,
-    /// which older releases can then read again.
-    fn sweeps(&self) -> Vec<Change<Override>> {
-        let now_ms = passed_ms();
-        let copy = self.overrides.borrow();
-        let ended = copy
-            .rows(0)
-            .filter(|one| !one.lasts_at(now_ms) && one.is_extended());
-        ended
-            .map(|one| Change::Remove {
-                key: one.customer.clone(),
-                origin: Some(String::new()),
-            })
-            .collect()
     }
 
     /// Returns all overrides by customer, in parts.
@@ -134,43 +117,12 @@ impl LocalCopy {
         .await
     }
 
-    /// Returns an error if a running member is too old for overrides, and a warning if members do not run.
-    pub(crate) async fn check_readers_of_overrides(&self) -> Result<Option<String>, Status> {
-        let absent = self
-            .absent_readers(Override::LEVEL, "apply overrides")
-            .await?;
+    /// Returns a warning if members do not run.
+    pub(super) async fn warn_of_absent_members(&self) -> Result<Option<String>, Status> {
+        let absent = self.absent_members(None).await?;
         Ok(absent.map(|names| {
             format!("not running, and without this change until they return: {names}")
         }))
-    }
-
-    /// Returns an error if a member may be too old for one of these overrides.
-    pub(crate) async fn check_readers_of(
-        &self,
-        new: &[Override],
-        requests: &Requests,
-    ) -> Result<(), Status> {
-        let catalog = Catalog::new(requests);
-        let extended = new.iter().find(|one| one.is_extended());
-        let what = match extended.map(|one| &one.setting) {
-            Some(Setting::MonthStarts(_)) => "read `month_starts`",
-            Some(_) => "read a customer's name that begins or ends with a blank",
-            None if new.iter().any(|one| catalog.selects_own_numbers(one)) => {
-                "apply the plan \"default\""
-            }
-            None => return Ok(()),
-        };
-        // An older member would return to znodes that it cannot read. If one is stored already, all members have
-        // passed this check.
-        if let Some(names) = self.absent_readers(Override::EXTENDED_LEVEL, what).await?
-            && extended.is_some()
-            && !self.overrides.borrow().rows(0).any(Override::is_extended)
-        {
-            return Err(Status::failed_precondition(format!(
-                "not running, and perhaps too old to {what}: {names}; start or remove these members first"
-            )));
-        }
-        Ok(())
     }
 
     /// Returns a warning if a customer of these overrides needs an API key, and has none.
@@ -201,7 +153,7 @@ impl LocalCopy {
     ) -> Result<(Vec<Override>, v1::OverridesReply, Arc<RequestsDocument>), Status> {
         let latest = async { self.overrides().latest(shards).await.map_err(status) };
         let (document, absent, copy) =
-            tokio::try_join!(self.in_force(), self.check_readers_of_overrides(), latest)?;
+            tokio::try_join!(self.in_force(), self.warn_of_absent_members(), latest)?;
         let invalid = |problem: Diagnostic| Status::invalid_argument(problem.to_string());
         let now_ms = corrected_ms();
         let catalog = Catalog::new(&document.requests);

@@ -5,10 +5,9 @@ use std::{sync::Arc, time::Duration};
 use tokio::{task::spawn_blocking, time::timeout};
 use tonic::Status;
 use weir_coord::zookeeper::{KeySet, PolicyError, Publication, StoredRequests};
-use weir_language::{Need, Severity, requests::LEVEL};
+use weir_language::{Need, Severity};
 use weir_model::{
     PolicyVersion,
-    experiment::USERS_LEVEL,
     names::join_names,
     requests::{EntryChange, Requests, changes},
 };
@@ -23,8 +22,8 @@ use super::{
 use crate::rpc::{
     author,
     versions::{
-        change_to_proto, check_rollback, entry_to_proto, lines, policy_status, rollout_warning,
-        trial_time,
+        change_to_proto, check_need, check_rollback, entry_to_proto, lines, policy_status,
+        rollout_warning, trial_time,
     },
 };
 
@@ -35,7 +34,7 @@ pub(crate) fn status(error: PolicyError) -> Status {
     match error {
         PolicyError::OnTrial(version) => Status::failed_precondition(format!(
             "revision {version} waits to be confirmed: `weir confirm --document requests` keeps it, \
-             `weir rollback --document requests` ends it"
+     `weir rollback --document requests` ends it"
         )),
         error => policy_status(&error),
     }
@@ -53,7 +52,7 @@ impl LocalCopy {
         let requests = checked.into_result();
         let requests = requests.map_err(|problems| Status::invalid_argument(lines(&problems)))?;
         let trial = trial_time(request.confirm_within_ms)?;
-        warnings.extend(self.check_readers_of_file(need).await?);
+        warnings.extend(self.check_readers(need.as_ref()).await?);
         let current = self.store.state().await.map_err(status)?.version;
         let expected = request.expected_version.map_or(current, PolicyVersion);
         if expected != current {
@@ -130,7 +129,7 @@ impl LocalCopy {
         }
         let document = self.version(target).await?;
         let need = check(document.stored.text.clone()).await.need;
-        self.check_readers_of_file(need).await?;
+        self.check_readers(need.as_ref()).await?;
         let before = self.version(state.version).await?;
         let publication = Publication {
             ends_trial: true,
@@ -213,68 +212,27 @@ impl LocalCopy {
         Ok(version)
     }
 
-    async fn check_readers_of_file(&self, need: Option<Need>) -> Result<Option<String>, Status> {
-        match need.filter(|need| need.level > LEVEL) {
-            Some(Need { level, what }) => {
-                self.check_readers(level, &format!("read {what} in a requests file"))
-                    .await
-            }
-            None => self.check_readers(LEVEL, "read requests files").await,
-        }
-    }
-
-    /// Returns an error if a running daemon or gate is below a level, which it needs to do `what`, and a warning if
-    /// members do not run.
+    /// Returns an error if a running daemon or gate cannot read a document, and a warning if members do not run.
     pub(crate) async fn check_readers(
         &self,
-        level: u32,
-        what: &str,
+        need: Option<&Need>,
     ) -> Result<Option<String>, Status> {
-        let absent = self.absent_readers(level, what).await?;
+        let absent = self.absent_members(need).await?;
         Ok(absent.map(|names| {
             format!("not running, and without this document until they return: {names}")
         }))
     }
 
-    /// Like [`Self::check_readers`], but also fails if a member that does not run might return to records of
-    /// experiments that it cannot read. If such a record is live already, all members have passed this check.
-    pub(crate) async fn check_readers_of_experiments(
+    /// Returns the names of the members that do not run, or an error if a running one does not meet `need`.
+    pub(super) async fn absent_members(
         &self,
-        level: u32,
-        what: &str,
-    ) -> Result<Option<String>, Status> {
-        if level >= USERS_LEVEL
-            && let Some(names) = self.absent_readers(level, what).await?
-        {
-            let stored = self.store.experiments().await.map_err(status)?;
-            if stored.records.iter().all(|record| record.level() < level) {
-                return Err(Status::failed_precondition(format!(
-                    "not running, and perhaps too old to {what}: {names}; start or remove these members first"
-                )));
-            }
-        }
-        self.check_readers(level, what).await
-    }
-
-    /// Like [`Self::check_readers`], but returns the names of the members that do not run.
-    pub(super) async fn absent_readers(
-        &self,
-        level: u32,
-        what: &str,
+        need: Option<&Need>,
     ) -> Result<Option<String>, Status> {
         let (live, members) = self.store.hosts().await.map_err(status)?;
-        let old = live.iter().filter_map(|host| {
-            let daemon = &host.daemon;
-            if daemon.reads < level {
-                return Some(format!("{} (version {})", daemon.name, daemon.version));
-            }
-            (host.gates_read? < level).then(|| format!("the gate on {}", daemon.name))
-        });
-        if let Some(names) = join_names(old) {
-            return Err(Status::failed_precondition(format!(
-                "{names} cannot {what}; upgrade Weir there first"
-            )));
-        }
+        check_need(
+            need,
+            live.iter().map(|host| (&host.daemon, host.gates_read)),
+        )?;
         let members = members.into_iter();
         let absent =
             members.filter(|member| live.iter().all(|host| host.daemon.node != member.node));

@@ -77,8 +77,6 @@ pub enum DaemonRequest {
     LiftLimitBans(BTreeSet<Prefix>, oneshot::Sender<Vec<v1::Ban>>),
     /// Get this host's bans by `ban_for`.
     LimitBans(oneshot::Sender<Vec<(Prefix, v1::Ban)>>),
-    /// Get the names of the running members that are too old to enforce bans.
-    WithoutBans(oneshot::Sender<Vec<String>>),
     /// Get the metrics.
     Metrics(oneshot::Sender<String>),
     /// Check that the daemon's loop runs.

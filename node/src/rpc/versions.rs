@@ -4,7 +4,9 @@ use std::{ops::RangeInclusive, time::Duration};
 
 use tonic::Status;
 use weir_coord::zookeeper::{PolicyEntry, PolicyError};
-use weir_model::{Limit, LimitId, Policy, change::Change, experiment::Record};
+use weir_coord_core::record::LiveRecord;
+use weir_language::Need;
+use weir_model::{Limit, LimitId, Policy, change::Change, experiment::Record, names::join_names};
 use weir_proto::admin::v1;
 
 use super::{Reply, author, unknown_result};
@@ -21,6 +23,29 @@ pub(crate) fn trial_time(confirm_within_ms: Option<u64>) -> Result<Option<Durati
             TRIAL_TIMES.end()
         ))),
         trial => Ok(trial),
+    }
+}
+
+/// Refuses a document that a running daemon cannot read. Each comes with the lowest level of its gates, if these must
+/// read the document too.
+pub(crate) fn check_need<'a>(
+    need: Option<&Need>,
+    hosts: impl IntoIterator<Item = (&'a LiveRecord, Option<u32>)>,
+) -> Result<(), Status> {
+    let Some(Need { level, what }) = need else {
+        return Ok(());
+    };
+    let unable = hosts.into_iter().filter_map(|(daemon, gates_read)| {
+        if daemon.reads < *level {
+            return Some(format!("{} (version {})", daemon.name, daemon.version));
+        }
+        (gates_read? < *level).then(|| format!("the gate on {}", daemon.name))
+    });
+    match join_names(unable) {
+        Some(names) => Err(Status::failed_precondition(format!(
+            "{names} cannot read {what}; upgrade Weir there first, or write the file without it"
+        ))),
+        None => Ok(()),
     }
 }
 
@@ -181,4 +206,45 @@ pub(crate) fn lines(problems: &[impl ToString]) -> String {
         lines.push(line);
     }
     lines.join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use weir_language::{Document, LANGUAGE_LEVEL};
+    use weir_model::NodeId;
+
+    use super::*;
+
+    #[test]
+    fn a_key_above_the_level_of_a_host_is_refused() {
+        let document = Document::parse("new = 1");
+        let key = document.root().optional("new").unwrap();
+        key.needs(LANGUAGE_LEVEL + 1, "`new`");
+        let need = document.finish(Some(())).need;
+        let daemon = |name: &str, reads| LiveRecord {
+            node: NodeId::from_u128(1),
+            name: name.to_owned(),
+            address: String::new(),
+            version: "0.8.0".to_owned(),
+            weight: 1,
+            boot_id: String::new(),
+            reads,
+            zone: None,
+            limit_slots: None,
+        };
+        let old = daemon("edge-1", LANGUAGE_LEVEL);
+        let new = daemon("edge-2", LANGUAGE_LEVEL + 1);
+
+        assert!(check_need(None, [(&old, None)]).is_ok());
+        assert!(check_need(need.as_ref(), [(&new, None)]).is_ok());
+        let refused = check_need(need.as_ref(), [(&old, None), (&new, Some(LANGUAGE_LEVEL))]);
+        let message = refused.unwrap_err().message().to_owned();
+        for part in [
+            "edge-1 (version 0.8.0)",
+            "the gate on edge-2",
+            "cannot read `new`;",
+        ] {
+            assert!(message.contains(part), "{message}");
+        }
+    }
 }

@@ -40,7 +40,7 @@ pub(super) async fn of_fleet(
 impl Problems {
     fn add(&mut self, member: v1::Member, reply: Result<Vec<String>, Status>) {
         let problems = reply.unwrap_or_else(|status| match status.code() {
-            // An older node or an older gate does not know the question.
+            // A node or a gate of an earlier release does not know the question.
             Code::Unimplemented | Code::Aborted => Vec::new(),
             _ if member.gate.is_none() => Vec::new(),
             _ => vec![format!(

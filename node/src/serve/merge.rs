@@ -107,14 +107,6 @@ impl MergeLocal for v1::OverviewReply {
     }
 }
 
-impl MergeLocal for v1::NodesReply {
-    /// An older leader reports no versions, although they matter most during an upgrade.
-    fn merge_local(mut self, own: Self) -> Self {
-        self.daemon_versions.extend(own.daemon_versions);
-        self
-    }
-}
-
 macro_rules! leader_only {
     ($($reply:ty),*) => {
         $(impl MergeLocal for $reply {
@@ -129,6 +121,7 @@ leader_only!(
     v1::ConfirmReply,
     v1::DrainReply,
     v1::HistoryReply,
+    v1::NodesReply,
     v1::RemoveReply
 );
 

@@ -96,7 +96,6 @@ impl QuestionsService {
         let mut connections: JoinSet<_> = live
             .map(|node| questions_of(node, self.security.clone()))
             .collect();
-        let mut has_older_members = false;
         let mut of_envoy_gates = Vec::new();
         loop {
             if let Some(limit) = self.worldwide_limit_to_reset(question)
@@ -118,7 +117,6 @@ impl QuestionsService {
             };
             match member.ask(forwarded_request(question.clone())).await {
                 Err(status) if status.code() == Code::FailedPrecondition => {}
-                Err(status) if status.code() == Code::Unimplemented => has_older_members = true,
                 Ok(reply) if reply.get_ref().serves_only_envoy => of_envoy_gates.push(reply),
                 reply => return reply,
             }
@@ -126,12 +124,9 @@ impl QuestionsService {
         if let Some(reply) = of_envoy_gates.pop() {
             return Ok(reply);
         }
-        Err(Status::failed_precondition(match has_older_members {
-            true => {
-                "the reachable members run no gate, or are older than this `weir`; upgrade one with a gate"
-            }
-            false => "no reachable member of the fleet runs a gate; start weir-gate on one",
-        }))
+        Err(Status::failed_precondition(
+            "no reachable member of the fleet runs a gate; start weir-gate on one",
+        ))
     }
 }
 

@@ -63,9 +63,6 @@ impl Collected {
             }
             Err(status) => match status.code() {
                 Code::FailedPrecondition if member.gate.is_none() => {}
-                Code::Unimplemented => self
-                    .missing
-                    .push((host, "its daemon is older than this command".to_owned())),
                 _ => self.missing.push((host, status.message().to_owned())),
             },
         }

@@ -385,9 +385,6 @@ async fn run(
                      here or in ZooKeeper; remove `insecure` once every host has the secret"
                 );
             }
-            if settings.has_old_commit {
-                warn!("`commit = \"zookeeper\"` has no effect: a majority of voters commits");
-            }
             let streams = Streams::default();
             let inbound = serve_fleet(
                 listener,
@@ -566,6 +563,7 @@ fn live(
             config.node.weight
         },
         boot_id: weir_system::boot_id().unwrap_or_default(),
+        // Release 0.8.0 tests this.
         reads: weir_language::LANGUAGE_LEVEL,
         zone: config.node.zone.clone(),
         limit_slots: dataplane.map(Dataplane::limit_slots),

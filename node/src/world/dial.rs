@@ -165,11 +165,6 @@ impl World {
         .await
         {
             Ok(Ok(reply)) => reply.into_inner(),
-            Ok(Err(status)) if status.code() == Code::Unimplemented => {
-                return Err(LinkError::Refused(format!(
-                    "the node at {address} is too old for regions; upgrade Weir there"
-                )));
-            }
             Ok(Err(status)) => {
                 return Err(LinkError::Down(format!("{address}: {}", status.message())));
             }

@@ -6,7 +6,6 @@ mod callers;
 mod dial;
 mod leading;
 mod links;
-mod old_gates;
 mod packet_loans;
 mod saved;
 mod survey;
@@ -96,8 +95,6 @@ impl World {
         }));
         tokio::spawn(world.clone().while_leading(leading::lead));
         tokio::spawn(world.clone().while_leading(packet_loans::send));
-        let report = move |world, _| old_gates::report(world, requests.clone());
-        tokio::spawn(world.clone().while_leading(report));
         world
     }
 

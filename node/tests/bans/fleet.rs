@@ -2,7 +2,7 @@
 
 use std::{fs, net::Ipv4Addr, thread};
 
-use weir_proto::{admin::v1, gate::v1::FeedRequest};
+use weir_proto::admin::v1;
 use weir_testkit::{Node, Options, Ran, ZooKeeperServer, wait_until};
 
 use super::support::{Feed, Operator, names, request};
@@ -62,8 +62,7 @@ fn gates_receive_only_bans_that_are_not_protected() {
     let operator = Operator::at(&node);
     let reply = operator.ban("203.0.113.7");
     assert!(reply.old_members.is_empty() && reply.open_management.is_empty());
-    assert_eq!(Feed::open(&node, false).next(), (0, Vec::new()));
-    let mut feed = Feed::open(&node, true);
+    let mut feed = Feed::open(&node);
     assert_eq!(feed.next(), (256, vec!["203.0.113.7/32".to_owned()]));
 
     apply(&node.path(""), EXCEPT);
@@ -87,20 +86,6 @@ fn gates_receive_only_bans_that_are_not_protected() {
     };
     assert_eq!(operator.send(skipping).stored, 1);
     assert_eq!(feed.next(), (1, vec!["198.51.100.7/32".to_owned()]));
-
-    let id = "00000000-0000-0000-0000-000000000009";
-    let mut client = kazoo(&zookeeper.connect_string());
-    client.ask(&format!(
-        r#"put /weir/test/live/{id} {{"node":"{id}","name":"old","address":"","version":"0.1.0","weight":0,"boot_id":"","reads":4}}"#
-    ));
-    wait_until("the old member is named", || {
-        operator.ban("198.51.100.7").old_members == ["old"]
-    });
-    let limit = "[[limit]]\nname = \"all\"\nrate = \"9 packets/s\"\n";
-    for file in [EXCEPT, &format!("version = 2\n{limit}")] {
-        Ran::with_input(node.weir(&["apply", "-"]), file)
-            .fails_with("old (version 0.1.0) cannot read");
-    }
 }
 
 #[test]
@@ -116,7 +101,7 @@ fn a_new_host_enforces_bans_only_once_it_has_read_the_limits_file() {
 
     let new = Node::start(&servers, "node-2", "");
     new.wait_until_ready();
-    let mut feed = Feed::open(&new, true);
+    let mut feed = Feed::open(&new);
     assert_eq!(feed.next(), (256, Vec::new()));
     assert!(has_metric(&new, "weir_bans_current 0") && !new.path("state/bans.json").exists());
     apply(&first.path(""), &EXCEPT.replace("/24", "/25"));
@@ -124,20 +109,11 @@ fn a_new_host_enforces_bans_only_once_it_has_read_the_limits_file() {
 }
 
 #[test]
-fn a_ban_waits_only_for_connected_gates_that_confirm_bans() {
+fn a_ban_waits_only_for_connected_gates() {
     let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
     let [node] = Node::fleet(&zookeeper.connect_string());
     let operator = Operator::at(&node);
-    let mut older = Feed::open(&node, true);
-    older.next();
-    operator.ban("198.51.100.7");
-
-    let confirming = FeedRequest {
-        wants_bans: true,
-        confirms_bans: true,
-        reads: weir_language::LANGUAGE_LEVEL,
-    };
-    let mut hanging = Feed::open_with(&node, confirming);
+    let mut hanging = Feed::open_with(&node, false);
     hanging.next();
     let reply = operator.send(request(["198.51.100.8"]));
     let message = reply.failure.unwrap().message;

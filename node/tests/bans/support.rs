@@ -1,12 +1,12 @@
 //! An operator and a gate, as clients of a daemon.
 
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    sync::mpsc,
+};
 
 use tokio::runtime::{Builder, Runtime};
-use tonic::{
-    Streaming,
-    transport::{Channel, Endpoint},
-};
+use tonic::transport::{Channel, Endpoint};
 use weir_proto::{
     admin::v1::{self, bans_client::BansClient},
     gate::v1::{FeedRequest, FeedUpdate, feed_client::FeedClient},
@@ -108,36 +108,53 @@ pub(crate) fn names(bans: &[v1::Ban]) -> Vec<String> {
 
 /// The stream of updates that a gate receives.
 pub(crate) struct Feed {
-    updates: Streaming<FeedUpdate>,
-    runtime: Runtime,
+    updates: mpsc::Receiver<FeedUpdate>,
+    _runtime: Runtime,
 }
 
 impl Feed {
-    pub(crate) fn open(node: &Node, wants_bans: bool) -> Self {
+    /// Opens the stream of a gate that confirms all bans.
+    pub(crate) fn open(node: &Node) -> Self {
+        Self::open_with(node, true)
+    }
+
+    pub(crate) fn open_with(node: &Node, confirms: bool) -> Self {
         let request = FeedRequest {
-            wants_bans,
             reads: weir_language::LANGUAGE_LEVEL,
             ..FeedRequest::default()
         };
-        Self::open_with(node, request)
-    }
-
-    pub(crate) fn open_with(node: &Node, request: FeedRequest) -> Self {
-        let runtime = runtime();
-        let updates = runtime.block_on(async {
-            let mut client = FeedClient::new(connect(&node.path("gate.sock")).await.unwrap());
-            client.follow(request).await
+        let runtime = Builder::new_multi_thread()
+            .worker_threads(1)
+            .enable_all()
+            .build()
+            .unwrap();
+        let channel = runtime.block_on(connect(&node.path("gate.sock")));
+        let mut client = FeedClient::new(channel.unwrap());
+        let mut stream = runtime
+            .block_on(client.follow(request))
+            .unwrap()
+            .into_inner();
+        let (sender, updates) = mpsc::channel();
+        runtime.spawn(async move {
+            while let Some(update) = stream.message().await.ok()? {
+                if confirms && let Some(receipt) = update.ban_receipt {
+                    client.confirm_bans(receipt).await.ok()?;
+                }
+                if !update.ban_shards.is_empty() {
+                    sender.send(update).ok()?;
+                }
+            }
+            Some(())
         });
         Self {
-            updates: updates.unwrap().into_inner(),
-            runtime,
+            updates,
+            _runtime: runtime,
         }
     }
 
-    /// Returns the number of shards in the next update, and their prefixes.
+    /// Returns the number of shards in the next update with bans, and their prefixes.
     pub(crate) fn next(&mut self) -> (usize, Vec<String>) {
-        let next = async { tokio::time::timeout(DEADLINE, self.updates.message()).await };
-        let update = self.runtime.block_on(next).unwrap().unwrap().unwrap();
+        let update = self.updates.recv_timeout(DEADLINE).unwrap();
         let bans = update.ban_shards.iter().flat_map(|shard| &shard.bans);
         let prefixes = bans.map(|ban| ban.prefix().unwrap().to_string());
         (update.ban_shards.len(), prefixes.collect())

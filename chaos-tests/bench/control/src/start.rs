@@ -46,7 +46,6 @@ impl InitialFleet {
                 voters: self.voters.clone(),
                 ..TermRecord::NO_LEADER
             },
-            adopted: None,
             members: members.collect(),
             policy: (VERSION, self.policy.clone()),
             in_force: PolicyRecord::settled(VERSION),

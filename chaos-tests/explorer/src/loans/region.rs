@@ -88,7 +88,6 @@ impl Region {
         };
         let start = TermStart {
             node: HOST,
-            adopted: None,
             record: TermRecord {
                 term: Term(self.leaders.len() as u64 + 1),
                 leader: Some(HOST),

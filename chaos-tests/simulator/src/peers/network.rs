@@ -7,8 +7,8 @@ use std::{
 
 use weir_bucket::mix;
 use weir_gate_core::{
-    Charge, Decision, Engine, GateId, Key, Limit, Message, Outcome, Output, PARTITIONS, Partition,
-    Phase, Record, Statistics, Ticket, Time, Verdict,
+    Backup, Charge, Decision, Engine, GateId, Key, Limit, Message, Outcome, Output, PARTITIONS,
+    Partition, Phase, Record, Statistics, Ticket, Time, Verdict,
 };
 
 /// The times of a real server.
@@ -34,7 +34,6 @@ struct Server {
     /// The offset of its monotonic clock.
     uptime: Duration,
     is_frozen: bool,
-    keeps_copies: bool,
     file: File,
     waiting: BTreeMap<Ticket, Waiting>,
 }
@@ -98,8 +97,8 @@ pub struct Network {
     servers: BTreeMap<GateId, Server>,
     /// Queues by sender and receiver.
     links: BTreeMap<(GateId, GateId), Queue>,
-    /// False if new servers act as those of a release without copies.
-    pub keeps_copies: bool,
+    /// True if the counters on their way to a backup are lost, which the checks must detect.
+    pub loses_copies: bool,
     /// The bound of keys of new servers.
     pub max_keys: usize,
     /// The decisions so far, in their order.
@@ -117,7 +116,7 @@ impl Network {
             now_ms: 0,
             servers: BTreeMap::new(),
             links: BTreeMap::new(),
-            keeps_copies: true,
+            loses_copies: false,
             max_keys: 1_000_000,
             outcomes: Vec::new(),
             waited: 0,
@@ -208,7 +207,6 @@ impl Network {
             engine: Engine::new(member, self.max_keys),
             uptime: Duration::from_secs(self.random(1_000)),
             is_frozen: false,
-            keeps_copies: self.keeps_copies,
             file,
             waiting: BTreeMap::new(),
         };
@@ -229,12 +227,8 @@ impl Network {
     pub fn link(&mut self, one: GateId, other: GateId) {
         self.links.insert((one, other), Queue::new());
         self.links.insert((other, one), Queue::new());
-        let keeps_copies = self.servers[&one].keeps_copies && self.servers[&other].keeps_copies;
         for (member, partner) in [(one, other), (other, one)] {
-            self.with(member, |server, now| match keeps_copies {
-                true => server.engine.link(partner, now),
-                false => server.engine.link_without_copies(partner, now),
-            });
+            self.with(member, |server, now| server.engine.link(partner, now));
         }
     }
 
@@ -366,6 +360,13 @@ impl Network {
     }
 
     fn send(&mut self, from: GateId, to: GateId, message: Option<Message>) {
+        let is_copy = matches!(
+            message,
+            Some(Message::Backup(Backup::Copy(_) | Backup::Raise(_)))
+        );
+        if is_copy && self.loses_copies {
+            return;
+        }
         let at_ms = self.now_ms + self.random(MAX_DELAY_MS + 1);
         if let Some(queue) = self.links.get_mut(&(from, to)) {
             queue.push_back((at_ms, message));

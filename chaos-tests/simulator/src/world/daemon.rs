@@ -301,7 +301,7 @@ impl World {
                     version: String::new(),
                     weight: self.hosts[*host].weight,
                     boot_id: String::new(),
-                    reads: weir_model::world::LOANS_LEVEL - u32::from(self.is_too_old_to_lend()),
+                    reads: 0,
                     zone: self.zones.get(host).cloned(),
                     limit_slots: None,
                 },

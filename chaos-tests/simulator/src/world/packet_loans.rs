@@ -23,8 +23,6 @@ pub(crate) struct PacketLoans {
     copies: Vec<RegionState>,
     /// The messages that leaders have sent since the last step, each with its receiver.
     pub(crate) outbox: Vec<(FleetId, LoanNews)>,
-    /// True if the region's nodes register with a release without loans.
-    pub(crate) is_old: bool,
     arrived: Vec<Arrived>,
     /// For each limit, the sum of the largest running offer of each lender. Empty before the first loan.
     offered: Vec<Amount>,
@@ -35,7 +33,6 @@ impl PacketLoans {
         Self {
             copies: vec![state.clone(); hosts],
             outbox: Vec::new(),
-            is_old: false,
             arrived: Vec::new(),
             offered: Vec::new(),
         }
@@ -176,12 +173,5 @@ impl World {
             .is_some_and(|begun| last_commit - begun <= TIMING.lease_expiry_wait() + TIMING.tick);
         let has_no_plan = self.now - last_commit > TIMING.renewal_period() + TIMING.tick;
         has_borrowed && (is_adopted || has_no_plan || lists_ended_lease)
-    }
-
-    /// Returns true if the fleet's nodes have a release without loans.
-    pub(super) fn is_too_old_to_lend(&self) -> bool {
-        self.region
-            .as_ref()
-            .is_some_and(|region| region.loans.is_old)
     }
 }

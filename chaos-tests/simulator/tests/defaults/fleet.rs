@@ -77,7 +77,6 @@ impl Fleet {
         let policy = document(PolicyVersion(1), &[]);
         let term_start = TermStart {
             node: node(0),
-            adopted: None,
             record: TermRecord {
                 term: Term(1),
                 ..TermRecord::NO_LEADER

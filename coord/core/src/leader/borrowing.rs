@@ -135,10 +135,7 @@ impl Leader {
     fn lasting_loans(&self, limit: &Limit, wait: Duration, now: Nanos) -> Amount {
         // Loans must not hide that a lowered portion does not hold yet (rule 11).
         let is_sound = self.outlasting_leases(limit.id).fits(limit.budget);
-        let Some(portion) = limit
-            .portion
-            .filter(|_| is_sound && self.takes_part_in_loans())
-        else {
+        let Some(portion) = limit.portion.filter(|_| is_sound) else {
             return Amount::ZERO;
         };
         let loans = self.loans.regions.values().filter_map(|region| {

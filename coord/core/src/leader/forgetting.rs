@@ -106,9 +106,7 @@ impl Leader {
 
     /// Returns the lease that the roster should record for a member.
     fn due_membership(&self, member: &Member, now: Nanos) -> Option<Duration> {
-        // An older release ignores the end in the kernel's rules.
-        let is_capable = !self.roster.too_old_to_forget.contains(&member.record.node);
-        let wanted = self.forget_after().filter(|_| is_capable)?;
+        let wanted = self.forget_after()?;
         let recorded = member.record.membership_lease;
         let Some(recorded) = recorded.filter(|recorded| *recorded <= wanted) else {
             let has_acknowledged = member

@@ -78,8 +78,7 @@ impl Leader {
         }
     }
 
-    /// Sends the leases of the latest proposal once a majority stores its table. Voters of an older release vote
-    /// without storing it.
+    /// Sends the leases of the latest proposal once a majority stores its table.
     pub(super) fn commit_partitions(&mut self) {
         let Some(table) = self.partitions.proposed().cloned() else {
             return;

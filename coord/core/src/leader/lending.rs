@@ -267,7 +267,7 @@ impl Leader {
     }
 
     /// Adopts the loans in the register of an older leader, and returns the rest of it. `longest_lease` is that of
-    /// `term`: a register with loans states their length, so that a leader of an older release waits for them too.
+    /// `term`: a register with loans states their length instead.
     pub(super) fn adopt_loans<'r>(
         &mut self,
         record: &'r EnvelopeRecord,

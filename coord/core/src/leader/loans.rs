@@ -33,14 +33,6 @@ impl Leader {
         }
     }
 
-    /// Returns true unless a node has a release without loans. Such a node would keep borrowed shares under
-    /// `on_expiry = "keep"`, and vote too soon after a restart.
-    pub fn takes_part_in_loans(&self) -> bool {
-        let mut old_nodes = self.loans.old_nodes.iter();
-        !old_nodes
-            .any(|(node, is_registered)| *is_registered || self.roster.members.contains_key(node))
-    }
-
     /// Returns the message for each other region, if one is due: after a tick, or a change for which a region waits.
     /// There are none without a worldwide limit or a loan.
     pub fn take_loan_news(&mut self, now: Nanos) -> Vec<(FleetId, LoanNews)> {
@@ -49,7 +41,7 @@ impl Leader {
         }
         // A lender moves its loans to the sender, so no earlier leader must be able to commit.
         let is_idle = self.loans.demands.is_empty() && self.loans.longest().is_zero();
-        if is_idle || self.is_campaigning() || !self.takes_part_in_loans() {
+        if is_idle || self.is_campaigning() {
             return Vec::new();
         }
         let news = self.loans.regions.iter().map(|(fleet, region)| {
@@ -70,8 +62,7 @@ impl Leader {
     /// Handles the message of another region.
     pub fn receive_loan_news(&mut self, from: FleetId, mut news: LoanNews, now: Nanos) {
         let own = self.id();
-        let takes_part = self.takes_part_in_loans();
-        let Some(region) = self.loans.regions.get_mut(&from).filter(|_| takes_part) else {
+        let Some(region) = self.loans.regions.get_mut(&from) else {
             return;
         };
         if let Some(mut offer) = news.offer.take().filter(|offer| offer.borrower == own) {

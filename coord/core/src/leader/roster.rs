@@ -20,7 +20,7 @@
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::time::Duration;
 
-use weir_model::{Amount, Generation, Limit, LimitId, Nanos, NodeId, Scale, world::LOANS_LEVEL};
+use weir_model::{Amount, Generation, Limit, LimitId, Nanos, NodeId, Scale};
 
 use super::{
     parts::{
@@ -39,15 +39,6 @@ impl Leader {
     /// Sets the registered daemons. Those without interfaces give up their shares and floors.
     pub fn set_live(&mut self, live: &[LiveNode]) {
         self.roster.set_live(live);
-        // A member that has lost its session still receives grants.
-        let is_registered = |node: &NodeId| live.iter().any(|live| live.record.node == *node);
-        let (old_nodes, members) = (&mut self.loans.old_nodes, &self.roster.members);
-        old_nodes.retain(|node, was_registered| {
-            *was_registered = false;
-            members.contains_key(node) && !is_registered(node)
-        });
-        let old = live.iter().filter(|live| live.record.reads < LOANS_LEVEL);
-        old_nodes.extend(old.map(|live| (live.record.node, true)));
     }
 
     /// Returns the records that the roster has, or may have after the writes in progress.

@@ -30,7 +30,7 @@ use super::turns::Turns;
 use crate::{
     book::Book,
     partitions::Partitions,
-    record::{EnvelopeRecord, MemberRecord, PolicyRecord, StoreOutcome, TermRecord},
+    record::{MemberRecord, PolicyRecord, StoreOutcome, TermRecord},
     rules::Rules,
     slots::Cached,
     timing::Timing,
@@ -134,8 +134,6 @@ pub enum StepDown {
 pub struct TermStart {
     /// The new leader.
     pub node: NodeId,
-    /// The grants that an old leader stored in ZooKeeper instead of asking voters, if any.
-    pub adopted: Option<EnvelopeRecord>,
     /// The `term` record of this term. The term starts with promises from a majority of each voter set in the
     /// record. Without voters, as on a host alone, it starts at once, and commits need no votes.
     pub record: TermRecord,
@@ -226,14 +224,9 @@ impl Leader {
         leader.index_policy();
         leader.book.close(Generation(0));
         if needs_promises {
-            leader.campaign = Some(Campaign::new(record, term_start.adopted, rules, now));
-            leader.set_members(term_start.members, now);
-        } else {
-            leader.set_members(term_start.members, now);
-            if let Some(record) = &term_start.adopted {
-                leader.adopt(record, record.lease, now);
-            }
+            leader.campaign = Some(Campaign::new(record, rules, now));
         }
+        leader.set_members(term_start.members, now);
         leader
     }
 
@@ -246,6 +239,8 @@ impl Leader {
     /// Handles an input that arrives at `now`, on the leader's clock.
     pub fn handle(&mut self, input: Input, now: Nanos) {
         match input {
+            Input::FromNode(message) if self.roster.too_old.contains(&message.sender()) => {}
+            Input::Join(record) if self.roster.too_old.contains(&record.node) => {}
             Input::FromNode(FromNode::Report(report)) => self.report(&report, now),
             Input::FromNode(FromNode::Ack(ack)) => self.acknowledge(&ack, now),
             Input::FromNode(FromNode::Refuse(refuse)) => self.refused(&refuse, now),

@@ -165,7 +165,7 @@ impl Leader {
 
     /// Adopts the amounts that an older leader may have granted until `now`. No host has had a longer lease than
     /// `longest_lease`.
-    pub(super) fn adopt(&mut self, record: &EnvelopeRecord, longest_lease: Duration, now: Nanos) {
+    fn adopt(&mut self, record: &EnvelopeRecord, longest_lease: Duration, now: Nanos) {
         let record = &*self.adopt_loans(record, longest_lease, now);
         let lease = record.lease.max(self.timing.lease);
         let end = now + lease_expiry_wait_for(lease);

@@ -11,7 +11,7 @@ use weir_model::{
 
 use super::take_over::TakeOver;
 use crate::{
-    record::{EnvelopeRecord, MemberRecord, PolicyRecord, Roster},
+    record::{MemberRecord, PolicyRecord, Roster},
     rules::Rules,
     timing::Timing,
     trial::Trial,
@@ -173,8 +173,6 @@ pub enum HostUpdate {
 /// The state that a new leader reads after `term` was written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Inherited {
-    /// The grants that an old leader stored instead of asking voters.
-    pub envelope: Option<EnvelopeRecord>,
     /// The members.
     pub roster: Roster,
     /// The record of the active policy.
@@ -194,7 +192,7 @@ pub struct VoterAnswer {
     pub suspects: bool,
     /// The newest leader that the voter knows.
     pub newest: Option<LeaderAddress>,
-    /// The state of that leader; `None` from a voter of an older release.
+    /// The state of that leader, if the voter knows it.
     pub leadership: Option<Leadership>,
 }
 

@@ -38,7 +38,6 @@ impl Member {
         self.is_taking_over = false;
         self.unlogged_resignation = None;
         let Inherited {
-            envelope,
             roster,
             in_force,
             partitions,
@@ -63,7 +62,6 @@ impl Member {
         let term_start = TermStart {
             node: self.config.node,
             record,
-            adopted: envelope,
             members: roster.members.clone(),
             policy: self.policies.active().clone(),
             in_force,

@@ -71,7 +71,6 @@ pub(crate) fn leader_with(
             lease: timing.lease,
             ..TermRecord::NO_LEADER
         },
-        adopted: None,
         members,
         policy: (PolicyVersion(1), policy),
         in_force: PolicyRecord::settled(PolicyVersion(1)),

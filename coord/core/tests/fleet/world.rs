@@ -250,7 +250,6 @@ fn leader(
             loan,
             ..TermRecord::NO_LEADER
         },
-        adopted: None,
         members: roster.to_vec(),
         policy,
         in_force,

@@ -6,16 +6,15 @@ use std::{collections::BTreeMap, time::Duration};
 
 use weir_coord_core::{
     leader::{Input, PortionDelay},
-    record::{EnvelopeRecord, LiveNode, LiveRecord},
+    record::EnvelopeRecord,
     timing::lease_expiry_wait_for,
 };
 use weir_model::{
-    Amount, FleetId, Generation, Incarnation, Limit, LimitId, Nanos, Policy, PolicyVersion, Term,
-    Units, UnitsPerSecond,
+    Amount, FleetId, Generation, Limit, LimitId, Nanos, Policy, PolicyVersion, Term, Units,
+    UnitsPerSecond,
     loans::{LeaderId, LentLimit, Loan, LoanNews, Offer, OfferId, RegionDemand, loan_length},
     message::{CampaignRequest, FromNode, ToNode},
     policy::{Cost, FleetSettings},
-    world::LOANS_LEVEL,
 };
 
 use crate::{
@@ -639,33 +638,5 @@ fn a_longer_loan_needs_a_new_term() {
     assert_eq!(
         region.world.leader.unrecorded_loan(region.world.now),
         Some(loan_length(2 * TIMING.lease))
-    );
-}
-
-#[test]
-fn a_node_of_an_older_release_ends_the_loans_of_its_region() {
-    let mut region = Region::new();
-    assert_eq!(region.borrow(region.offer(1)), 10);
-    let record = LiveRecord {
-        node: id(DISCONNECTED),
-        name: String::new(),
-        address: String::new(),
-        version: String::new(),
-        weight: 1,
-        boot_id: String::new(),
-        reads: LOANS_LEVEL - 1,
-        zone: None,
-        limit_slots: None,
-    };
-    region.world.leader.set_live(&[LiveNode {
-        record,
-        incarnation: Incarnation(1),
-    }]);
-    assert_eq!(region.borrow(region.offer(2)), 0);
-    assert_eq!(region.lend(), 0);
-    region.world.leader.set_live(&[]);
-    assert!(
-        !region.world.leader.takes_part_in_loans(),
-        "it has only lost its session"
     );
 }

@@ -9,7 +9,7 @@ use std::{
 
 use weir_model::{
     PolicyVersion,
-    experiment::{LEVEL, Record, ResultPart},
+    experiment::{Record, ResultPart},
     names::join_names,
     requests::{MAX_KEYS, Override, RevokedKeys},
 };
@@ -108,8 +108,6 @@ pub struct Plan {
     pub ban_states: Vec<(u8, i64)>,
     /// The same for the overrides.
     pub override_states: Vec<(u8, i64)>,
-    /// The number of API keys afterwards.
-    pub key_count: usize,
     pub(super) limits: DocumentPlan,
     pub(super) requests: DocumentPlan,
     /// Changes of keys by id, in their order: the record to add, or `None` for a deletion.
@@ -256,13 +254,11 @@ impl Plan {
         self.requests.activation.as_ref()
     }
 
-    /// Returns the language level that hosts need for the changed records of experiments, if any run afterwards or
-    /// are of a newer kind.
+    /// Returns true if the records of experiments change, and any runs afterwards.
     #[must_use]
-    pub fn level_of_experiments(&self) -> Option<u32> {
-        let records = self.experiments.iter().flat_map(|plan| &plan.records);
-        let needed = records.filter(|record| record.phase.is_live() || record.level() > LEVEL);
-        needed.map(Record::level).max()
+    pub fn starts_experiments(&self) -> bool {
+        let mut records = self.experiments.iter().flat_map(|plan| &plan.records);
+        records.any(|record| record.phase.is_live())
     }
 
     fn step(&mut self, subject: Subject, action: Action, count: usize, description: String) {
@@ -445,7 +441,6 @@ impl Plan {
                 "the fleet would have {count} API keys, and at most {MAX_KEYS} are possible; revoke some first"
             ));
         }
-        self.key_count = count;
         self.keys_found_ms = fleet.keys_age.changed_at_ms;
         self.keys.extend(deleted.into_iter().map(|id| (id, None)));
         self.keys.extend(added.into_iter().map(|id| {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use weir_model::{
     PolicyVersion,
-    experiment::{ExperimentId, FLAGS_LEVEL, Phase, Record, USERS_LEVEL},
+    experiment::{ExperimentId, Phase, Record},
 };
 use zookeeper_client::{Client, MultiWriter};
 
@@ -27,13 +27,9 @@ use crate::zookeeper::path::{self, EXPERIMENTS};
 use crate::zookeeper::policy::{self, NO_LIMITS, PolicyError, RECORD_BYTES_MAX, json, unread};
 use crate::zookeeper::table::{History, history::Write};
 
-/// The format of the znode. A node that finds another one keeps its last records, and writes none.
-const FORMAT: u32 = 1;
-
-/// The format while any record has flags, metrics or arms that end alone, whose fields older nodes would drop.
-const FLAGS_FORMAT: u32 = 2;
-/// The format while a live experiment decodes its cookie or lists users. Older nodes would give those users other arms.
-const USERS_FORMAT: u32 = 3;
+/// The format of the znode. Formats 1 and 2 only lack fields. A node that finds a later one keeps its last records, and
+/// writes none.
+const FORMAT: u32 = 3;
 /// Maximum size of the records at a start, for which finished ones are dropped. The rest of a znode is room
 /// for later phases, so that an end never fails for its size.
 const START_BYTES_MAX: usize = RECORD_BYTES_MAX / 2;
@@ -42,11 +38,11 @@ const START_BYTES_MAX: usize = RECORD_BYTES_MAX / 2;
 struct Content<'c> {
     format: u32,
     records: Cow<'c, [Record]>,
-    /// The time of the last change, if this write only stored the records again. Older nodes drop it when they
+    /// The time of the last change, if this write only stored the records again. Nodes of release 0.8.0 drop it when they
     /// change the records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     recovered_from_ms: Option<i64>,
-    /// The last writes, which older nodes drop too.
+    /// The last writes, which these nodes drop too.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     writes: Vec<Write>,
 }
@@ -71,7 +67,7 @@ impl Experiments {
         // The parser's message could quote a seed.
         let content = parse::<Content<'_>>(data).ok();
         let content = content
-            .filter(|content| matches!(content.format, FORMAT | FLAGS_FORMAT | USERS_FORMAT))
+            .filter(|content| (1..=FORMAT).contains(&content.format))
             .ok_or_else(|| {
                 format!("{EXPERIMENTS} is malformed, or from a newer version of Weir")
             })?;
@@ -327,13 +323,8 @@ impl RequestsStore {
 }
 
 fn encoded(records: &[Record], recovered_from_ms: Option<i64>, writes: Vec<Write>) -> Vec<u8> {
-    let format = match records.iter().map(Record::level).max() {
-        Some(USERS_LEVEL..) => USERS_FORMAT,
-        Some(FLAGS_LEVEL..) => FLAGS_FORMAT,
-        _ => FORMAT,
-    };
     json(&Content {
-        format,
+        format: FORMAT,
         records: Cow::Borrowed(records),
         recovered_from_ms,
         writes,

@@ -2,8 +2,7 @@
 //!
 //! Gates need no preparation for a new version, and no budget depends on it. So, unlike the limits
 //! on packets, these change without a leader: each write is one transaction that checks the version
-//! of the record which it replaces. The first write creates the directories, and older nodes never
-//! read them.
+//! of the record which it replaces. The first write creates the directories.
 //!
 //! ZooKeeper may come back empty, or from an older copy. Each node then keeps its own copies, and stores them
 //! again. The newest copy prevails, and reads for operators wait until ZooKeeper has it. A host that lacks that copy may

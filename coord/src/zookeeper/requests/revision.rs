@@ -78,7 +78,7 @@ impl Revision {
     /// Returns true if this state, which was read after `known`, is older than it.
     pub(super) fn is_behind(self, known: Self) -> bool {
         if self.is_recovered {
-            // An older node stores the state of the same time without the table, which it cannot read.
+            // A node of release 0.8.0 may store the state of the same time without the table.
             return (self.changed_at_ms, self.has_table) < (known.changed_at_ms, known.has_table);
         }
         let is_successor = self != Self::MISSING

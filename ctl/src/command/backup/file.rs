@@ -18,7 +18,7 @@ use thiserror::Error;
 use weir_language::FileKind;
 use weir_proto::{
     admin::v1::{Backup, Znode},
-    backup::{BackupError, MAX_BACKUP_BYTES, MAX_ZNODES, WORLD_RECORD, groups},
+    backup::{BackupError, MAX_BACKUP_BYTES, MAX_ZNODES, groups},
 };
 
 /// Maximum size of a file: the largest backup, with room for escapes. A larger one is neither written nor read.
@@ -26,10 +26,8 @@ pub(super) const MAX_FILE_BYTES: u64 = FileKind::Backup.max_bytes();
 const _: () = assert!(MAX_FILE_BYTES >= 2 * MAX_BACKUP_BYTES as u64);
 /// The value of `format`, which tells a backup from other JSON.
 const FORMAT: &str = "weir backup";
-/// The version of the format. It changes if older versions of Weir would restore a file wrongly.
+/// The version of the format. Version 1 only lacks the record of a world.
 const VERSION: u64 = 2;
-/// The version of a backup without the record of a world, which older versions of Weir can restore.
-const VERSION_WITHOUT_WORLD: u64 = 1;
 const NOTICE: &str = "This file contains secrets: the seeds of counters and experiments, and the hashes of API keys.";
 
 /// The amount of sent text from which the rest is moved to a smaller buffer.
@@ -118,7 +116,6 @@ pub(super) fn write(
         head.taken_at_ms
     ))?;
     let mut checksum = Checksum::new(NOTICE, head);
-    let mut version = VERSION_WITHOUT_WORLD;
     let (mut count, mut bytes) = (0, 0);
     for znode in znodes {
         let comma = if count == 0 { "" } else { "," };
@@ -126,9 +123,6 @@ pub(super) fn write(
         bytes += znode.bytes();
         if count > MAX_ZNODES || bytes > MAX_BACKUP_BYTES {
             return Err(io::Error::other(BackupError::TooLarge));
-        }
-        if znode.path == WORLD_RECORD {
-            version = VERSION;
         }
         checksum.add_znode(&znode);
         let entry = serde_json::to_string_pretty(&Entry::of(znode))?;
@@ -139,7 +133,7 @@ pub(super) fn write(
     }
     let sha256 = checksum.finish();
     put(format!(
-        "\n  ],\n  \"version\": {version},\n  \"sha256\": \"{sha256}\"\n}}\n"
+        "\n  ],\n  \"version\": {VERSION},\n  \"sha256\": \"{sha256}\"\n}}\n"
     ))?;
     file.flush()?;
     Ok(file_bytes)
@@ -158,7 +152,7 @@ pub(super) fn check(text: &str) -> Result<Checked, FileError> {
     let head: Head = serde_json::from_str(text).map_err(malformed)?;
     match head.version {
         _ if head.format.as_deref() != Some(FORMAT) => return Err(FileError::Foreign),
-        Some(VERSION_WITHOUT_WORLD | VERSION) => {}
+        Some(1..=VERSION) => {}
         Some(version) if version > VERSION => return Err(FileError::Newer(version)),
         _ => return Err(FileError::Changed),
     }

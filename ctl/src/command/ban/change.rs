@@ -163,12 +163,6 @@ pub(super) fn lack_of_room(reply: &v1::BanReply, example: Option<Prefix>) -> Str
 /// Returns the warnings about hosts and packets that stored bans do not affect.
 pub(super) fn gaps(reply: &v1::BanReply) -> Vec<String> {
     let mut gaps = Vec::new();
-    if !reply.old_members.is_empty() {
-        gaps.push(format!(
-            "warning: these members are too old to enforce bans; upgrade them: {}",
-            reply.old_members.join(", ")
-        ));
-    }
     if !reply.open_management.is_empty() {
         let has_ssh = |entry: &String| entry.split([' ', ',']).any(|word| word == "22");
         let traffic = match reply.open_management.iter().any(has_ssh) {

@@ -19,9 +19,6 @@ use crate::{
     records_file::RecordsFile,
 };
 
-/// The start of a node's refusal of a setting that it does not know, which it takes for a missing one.
-const UNKNOWN_SETTING: &str = "an override needs a plan";
-
 #[derive(Clone, Copy)]
 pub(super) enum Store<'c> {
     Fleet(&'c Cli),
@@ -41,16 +38,7 @@ impl Store<'_> {
     ) -> anyhow::Result<v1::OverridesReply> {
         match self {
             Self::Fleet(cli) => {
-                ask_requests(cli, async |mut client| client.set_overrides(request).await).map_err(
-                    |error| match error.downcast_ref() {
-                        Some(ClientError::Other(text)) if text.starts_with(UNKNOWN_SETTING) => {
-                            anyhow!(
-                                "the node is too old for --month-starts; upgrade Weir there first"
-                            )
-                        }
-                        _ => error,
-                    },
-                )
+                ask_requests(cli, async |mut client| client.set_overrides(request).await)
             }
             Self::File(path) => edit_file(path, |edit| edit.add(request.requested()), Effect::Add),
         }
@@ -146,7 +134,6 @@ fn edit_file(
             stored.retain(|one| !changed.contains(one));
         } else {
             warnings.extend(catalog.warn_of_missing_keys(&changed, keys.iter()));
-            warnings.extend(warn_of_older_gates(stored, &changed));
             stored.extend_from_slice(&changed);
         }
         let reply = v1::OverridesReply::new(&changed, |one| catalog.fit(one), warnings);
@@ -164,7 +151,7 @@ fn import_into_file(
     let keys = RecordsFile::of_keys(path)?.read().unwrap_or_default();
     file.change_if(|stored| {
         keep_effective(stored);
-        let (new, mut report) = Catalog::new(&requests)
+        let (new, report) = Catalog::new(&requests)
             .import_overrides(
                 request.requested_overrides(),
                 &|customer| of_customer(stored, customer),
@@ -173,21 +160,10 @@ fn import_into_file(
                 unix_ms(),
             )
             .map_err(import::refusal)?;
-        report.warnings.extend(warn_of_older_gates(stored, &new));
         let is_changed = !request.dry_run && !new.is_empty();
         stored.extend(new);
         keep_effective(stored);
         Ok((report.into(), is_changed))
-    })
-}
-
-/// Returns a warning if a file gets its first extended row. Unlike a fleet, a file has no list of its readers.
-fn warn_of_older_gates(stored: &[Override], new: &[Override]) -> Option<String> {
-    let is_first =
-        new.iter().any(Override::is_extended) && !stored.iter().any(Override::is_extended);
-    is_first.then(|| {
-        "with `month_starts` or a name with outer blanks, the gates of this file need Weir 0.5.0 or newer; \
-         an older gate ignores all further changes of overrides, and cannot start again".to_owned()
     })
 }
 

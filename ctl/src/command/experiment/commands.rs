@@ -226,6 +226,7 @@ fn print_adoption(cli: &Cli, shown: &Shown) -> anyhow::Result<ExitCode> {
 fn show(cli: &Cli, Experiments { name, details, .. }: &Experiments) -> anyhow::Result<ExitCode> {
     let request = v1::ListExperimentsRequest {
         name: name.clone(),
+        // Release 0.8.0 tests this.
         reads: LANGUAGE_LEVEL,
     };
     let reply =

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::bail;
 use weir_language::requests::{self, Catalog, Scope};
-use weir_model::requests::{ApiKey, KeyError, Requests, RevokedKeys};
+use weir_model::requests::{ApiKey, Requests, RevokedKeys};
 use weir_proto::{admin::v1, regions::v1::Subject};
 
 use crate::{
@@ -39,24 +38,11 @@ impl Store<'_> {
                 Ok(())
             }),
             Self::Fleet(cli) => {
-                // An older node refuses this form of a key that expires, instead of storing it without its end.
-                let auth = key.stored_auth();
-                let refusal_of_old_node = key
-                    .expires_at_seconds
-                    .map(|_| KeyError::Auth(auth.clone()).to_string());
                 let request = v1::AddKeyRequest {
-                    key: Some(v1::ApiKey { auth, ..key.into() }),
+                    key: Some(key.into()),
                     author: author(),
                 };
-                match ask_requests(cli, async |mut client| client.add_key(request).await) {
-                    Err(error)
-                        if refusal_of_old_node
-                            .is_some_and(|text| format!("{error:#}").contains(&text)) =>
-                    {
-                        bail!("the node is too old for --expires; upgrade Weir there first")
-                    }
-                    added => added.map(drop),
-                }
+                ask_requests(cli, async |mut client| client.add_key(request).await).map(drop)
             }
         }
     }

@@ -36,10 +36,8 @@ pub(in crate::command) fn list(cli: &Cli, arguments: &LocksArguments) -> anyhow:
 
 /// Returns each place, and true if it holds a slot.
 fn places(lock: &Lock) -> impl Iterator<Item = (&Place, bool)> {
-    // An older daemon sends no numbers.
-    let holders = if lock.slots == 0 { 1 } else { lock.holders };
     let places = lock.places.iter().zip(0..);
-    places.map(move |(place, index)| (place, index < holders))
+    places.map(move |(place, index)| (place, index < lock.holders))
 }
 
 fn lock_json(lock: &Lock) -> Value {

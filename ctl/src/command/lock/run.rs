@@ -197,18 +197,8 @@ async fn start(
 /// Returns the time between SIGTERM and SIGKILL, if the lock leaves room for it.
 fn kill_after(session: &Session<'_>, arguments: &LockArguments) -> Result<Duration, Exit> {
     let reply = &session.reply;
-    let is_old_daemon = reply.slots == 0;
-    if is_old_daemon && (arguments.keep || arguments.slots.is_some_and(|slots| slots > 1)) {
-        let reason =
-            "the daemon is older than this `weir`, and has neither --keep nor --slots: restart it";
-        return Err(Exit::new(UNREACHABLE, reason));
-    }
     let (term, cause) = match arguments.keep {
         true => (arguments.at_most.unwrap_or(Duration::MAX), "this --at-most"),
-        false if is_old_daemon => (
-            Duration::from_millis(reply.left_ms),
-            "this ZooKeeper session",
-        ),
         false => (
             Duration::from_millis(reply.term_ms),
             "this ZooKeeper session",

@@ -132,7 +132,7 @@ impl<'c> Session<'c> {
                 Ok(()) => return Ok(()),
                 Err(failure) => failure,
             };
-            // An older daemon names no place.
+            // Only a holder has a place.
             let can_resume = !self.reply.place.is_empty();
             match failure {
                 Failure::Closed | Failure::NoDaemon(_) if can_resume => {

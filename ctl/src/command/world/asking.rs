@@ -14,7 +14,7 @@ use crate::client::{Channel, ClientError};
 /// Time limit for the source's survey. Then the views of the responding region count.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Returns all regions. There are none if the fleet belongs to no world, or if its node is too old for one.
+/// Returns all regions. There are none if the fleet belongs to no world, or if there is no fleet.
 pub(super) async fn survey(channel: &Channel) -> Result<Vec<RegionView>, ClientError> {
     match RegionsClient::new(channel.clone())
         .survey(SurveyRequest {})

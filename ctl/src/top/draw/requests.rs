@@ -79,7 +79,7 @@ fn route_columns(screen: &Screen) -> Vec<Column> {
         .requests
         .routes
         .iter()
-        .any(|(_, route)| route.with(&[Outcome::Abandoned, Outcome::Unknown]).rate > 0.0);
+        .any(|(_, route)| route.with(&[Outcome::Abandoned]).rate > 0.0);
     ROUTES
         .into_iter()
         .filter(|column| has_others || column.title != "OTHER")

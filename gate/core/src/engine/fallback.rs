@@ -84,8 +84,7 @@ impl Engine {
             .ownership
             .members()
             .filter(|_| !ask.charge.limit.is_slots());
-        let backup =
-            members.and_then(|members| members.backup(ask.charge.key.partition(), &self.links));
+        let backup = members.and_then(|members| members.backup(ask.charge.key.partition()));
         let lookup = Pending::new(
             Ask {
                 reads_copy: true,
@@ -236,8 +235,8 @@ impl Engine {
             return debt.saturating_add_signed(charge.hits)
                 <= left / members.stand_ins(partition, &self.links);
         }
-        let has_copy = members.barrier.is_closed_for(partition)
-            || members.backup(partition, &self.links).is_some();
+        let has_copy =
+            members.barrier.is_closed_for(partition) || members.backup(partition).is_some();
         !(has_copy && self.needs_count(charge, debt))
     }
 

@@ -226,13 +226,6 @@ impl Engine {
         self.add_link(member, Peer::new(now.monotonic), now);
     }
 
-    /// Adds a link to a server of a release that keeps no copies without a fleet.
-    pub fn link_without_copies(&mut self, member: GateId, now: Time) {
-        let mut peer = Peer::new(now.monotonic);
-        peer.lacks_copies = true;
-        self.add_link(member, peer, now);
-    }
-
     fn add_link(&mut self, member: GateId, peer: Peer, now: Time) {
         self.unlink(member, now);
         self.links.peers.insert(member, peer);

@@ -85,7 +85,7 @@ impl Backups {
 
     /// Tells each server the partitions of which it is the backup.
     pub(super) fn announce(&self, links: &mut Links) {
-        for member in links.with_copies().collect::<Vec<_>>() {
+        for member in links.linked().collect::<Vec<_>>() {
             let partitions = Partition::all().filter(|&one| self.of(one) == Some(member));
             links.send(
                 member,

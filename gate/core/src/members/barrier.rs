@@ -77,7 +77,7 @@ impl Barrier {
         links: &mut Links,
         now: Duration,
     ) {
-        self.awaited = links.with_copies().collect();
+        self.awaited = links.linked().collect();
         if self.awaited.is_empty() {
             return;
         }
@@ -90,7 +90,7 @@ impl Barrier {
     }
 
     pub(super) fn link(&mut self, member: GateId, links: &mut Links) {
-        if !self.is_open() && links.keeps_copies(member) {
+        if !self.is_open() && links.has(member) {
             self.awaited.insert(member);
             links.send(member, Message::Backup(Backup::Flush(self.number)));
         }

@@ -25,11 +25,9 @@ impl Members {
     }
 
     /// Returns the server that should have a partition's copy: the first in its order that is not the owner.
-    pub(crate) fn backup(&self, partition: Partition, links: &Links) -> Option<GateId> {
+    pub(crate) fn backup(&self, partition: Partition) -> Option<GateId> {
         let owner = self.owners.owner(partition)?;
-        let backup = self.owners.first_except(partition, owner)?;
-        let takes_part = |member| !links.has(member) || links.keeps_copies(member);
-        (takes_part(owner) && takes_part(backup)).then_some(backup)
+        self.owners.first_except(partition, owner)
     }
 
     /// Returns true if this server's counts of a partition lack at most the last tick.
@@ -101,7 +99,7 @@ impl Members {
     fn next_unsent(&self, links: &Links) -> Option<(Partition, GateId)> {
         let unsent = self.copies.unsent.iter();
         let mut owners = unsent.filter_map(|&one| Some((one, self.owners.owner(one)?)));
-        owners.find(|&(_, owner)| links.keeps_copies(owner))
+        owners.find(|&(_, owner)| links.has(owner))
     }
 
     pub(super) fn send_to_owners(&mut self, links: &mut Links, now: Time) {
@@ -120,7 +118,7 @@ impl Members {
         for partition in Partition::all() {
             if self.copy_budget > 0
                 && self.owns(partition)
-                && let Some(backup) = self.backup(partition, links)
+                && let Some(backup) = self.backup(partition)
                 && self.backups.of(partition) != Some(backup)
             {
                 self.backups.send_changes(owned, links, now);

@@ -55,7 +55,7 @@ impl Snapshot {
             && let Some(&partition) = self.missing.last()
         {
             let owner = owners.owner(partition);
-            self.asked = owner.filter(|&owner| keys < MAX_KEYS && links.keeps_copies(owner));
+            self.asked = owner.filter(|&owner| keys < MAX_KEYS && links.has(owner));
             match self.asked {
                 Some(owner) => links.send(owner, Message::Backup(Backup::Fetch(partition))),
                 None => drop(self.missing.pop()),

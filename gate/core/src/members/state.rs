@@ -159,9 +159,8 @@ impl Members {
         row: Row,
         links: &mut Links,
     ) {
-        let has_same_counts = links.keeps_copies(from)
-            && !self.owns(partition)
-            && !self.copies.unsent.contains(&partition);
+        let has_same_counts =
+            links.has(from) && !self.owns(partition) && !self.copies.unsent.contains(&partition);
         self.backups.set(partition, has_same_counts.then_some(from));
         self.owners.accept(partition, row);
         // Another move makes this row greater than any that this server has received.
@@ -284,7 +283,7 @@ impl Members {
         }
         if self
             .route(partition, links)
-            .is_some_and(|owner| !links.keeps_copies(owner))
+            .is_some_and(|owner| !links.has(owner))
         {
             // That owner has begun at zero, so all these counts are debts.
             let counters = counts.elastic.take(partition, now).into_iter();
@@ -305,7 +304,7 @@ impl Members {
         };
         self.backups.send_changes(&counts.elastic, links, now);
         let mut counters = Vec::new();
-        if !links.keeps_copies(to) {
+        if !links.has(to) {
             counters = counts.elastic.take(partition, now);
         } else if self.backups.of(partition) != Some(to) {
             links.send_copy(to, Backup::Copy, &counts.elastic, partition, now);
@@ -314,7 +313,7 @@ impl Members {
         counts
             .shadows
             .transfer(partition, &mut counts.elastic, &mut self.copies.table, now);
-        self.copies.set_current(partition, links.keeps_copies(to));
+        self.copies.set_current(partition, links.has(to));
         let row = self.owners.pass(partition, to);
         self.moving = Some((partition, row));
         links.send_slots(to, &counts.slots.take(partition), 0);

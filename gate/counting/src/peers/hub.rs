@@ -55,8 +55,7 @@ pub(super) struct LinkId {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Partner {
     pub(super) member: GateId,
-    /// True if it is in no fleet, and its release keeps copies and shares its members.
-    pub(super) keeps_copies: bool,
+    pub(super) is_in_fleet: bool,
     /// The address at which other servers can reach it, if that is known.
     pub(super) address: Option<SocketAddr>,
 }
@@ -443,10 +442,8 @@ impl Hub {
             state.publish_members();
             if is_tunnelled {
                 state.engine.link_by_tunnel(member, now);
-            } else if partner.keeps_copies {
-                state.engine.link(member, now);
             } else {
-                state.engine.link_without_copies(member, now);
+                state.engine.link(member, now);
             }
             Some(LinkId { member, number })
         })
@@ -563,7 +560,7 @@ impl State {
 
     /// Tells all servers without a fleet about each other. A full link loses the list.
     fn publish_members(&self) {
-        for link in self.links.values().filter(|link| link.partner.keeps_copies) {
+        for link in self.links.values().filter(|link| !link.partner.is_in_fleet) {
             let addresses = self
                 .addresses()
                 .map(|(member, address)| (member.0, address.to_string()));

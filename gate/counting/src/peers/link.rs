@@ -283,12 +283,14 @@ impl Links {
             member: self.greeting.number,
             seed_check: self.greeting.seed_check,
             is_tunnelled: way.is_tunnelled,
+            // Release 0.8.0 tests this.
             keeps_copies: !self.greeting.is_in_fleet,
             address: self
                 .listening
                 .map(|address| address.to_string())
                 .unwrap_or_default(),
             expected: expected.map(|member| member.0),
+            // Release 0.8.0 tests this.
             reads_bundles: true,
         }));
         // The new queue has room.
@@ -320,7 +322,7 @@ impl Links {
                 }
                 let partner = Partner {
                     member,
-                    keeps_copies: hello.keeps_copies,
+                    is_in_fleet: !hello.keeps_copies,
                     address: hello.address.parse().ok(),
                 };
                 Ok((partner, hello.is_tunnelled))

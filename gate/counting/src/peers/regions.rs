@@ -69,12 +69,8 @@ impl Subscriber for RegionsClient {
 
     async fn open(&mut self, node: Channel) -> Result<Self::Stream, Status> {
         let mut node = TokensClient::new(node);
-        let updates = node.follow(TokensRequest {}).await;
-        if (updates.as_ref()).is_err_and(|status| status.code() == Code::Unimplemented) {
-            self.change_regions(|regions| regions.all.clear());
-            sleep(UPGRADE_PAUSE).await;
-        }
-        Ok((node, updates?.into_inner()))
+        let updates = node.follow(TokensRequest {}).await?;
+        Ok((node, updates.into_inner()))
     }
 
     async fn follow(&mut self, (node, mut updates): Self::Stream) -> Result<(), Status> {

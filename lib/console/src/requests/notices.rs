@@ -42,7 +42,6 @@ impl View {
                     a href="/requests#gates" { (all - problems.len()) " of " (all) " gates are ready." }
                 },
             }
-            @if figures.lacks_keys() { p.notice { "A host has an older release. The clients, statuses and latencies of its requests are missing." } }
             @if figures.gates_left_out > 0 { p.notice { (figures.gates_left_out) " more gates are not in the sums of requests." } }
         }
     }

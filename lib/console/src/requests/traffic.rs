@@ -63,10 +63,6 @@ const fn column(outcome: Outcome) -> Column {
             "#Abandoned",
             "The client's connection ended before the response began.",
         ),
-        Outcome::Unknown => (
-            "#Unknown",
-            "A gate of an older release forwarded the request, and does not count statuses.",
-        ),
     }
 }
 

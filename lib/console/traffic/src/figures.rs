@@ -21,8 +21,6 @@ pub struct Figures {
     pub gates: Vec<Gate>,
     /// The number of gates that were not asked, because of a bound. They are missing in all sums.
     pub gates_left_out: usize,
-    /// True if a part of this sum has no heavy keys.
-    pub has_gate_without_keys: bool,
     /// The request limits by name.
     pub limits: BTreeMap<String, Limit>,
     /// The actions by name.
@@ -125,7 +123,7 @@ pub struct Limit {
     pub per: Vec<String>,
     /// Its numbers as in the file, such as `20 requests/s`.
     pub allows: String,
-    /// True for a `rate`, whose keys regain their burst by themselves. Older gates leave it out.
+    /// True for a `rate`, whose keys regain their burst by themselves.
     pub is_rate: bool,
     /// This region's portion in per cent, if the regions of a world divide the limit.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -181,7 +179,7 @@ pub struct Route {
     pub forwarded: Count,
     /// The other requests, by reason.
     pub refused: BTreeMap<String, Count>,
-    /// The forwarded requests by class of status, from `2xx` to `5xx`. Older gates have none.
+    /// The forwarded requests by class of status, from `2xx` to `5xx`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub statuses: BTreeMap<String, Count>,
     /// The times to the head of the response in the last seconds, without refusals.
@@ -235,7 +233,6 @@ pub struct Throttle {
 impl Figures {
     /// Adds the figures of other gates. Descriptions come from the first gate that has the name.
     pub fn add(&mut self, other: Self) {
-        self.has_gate_without_keys |= other.lacks_keys();
         self.gates.extend(other.gates);
         self.descriptor_limits.extend(other.descriptor_limits);
         merge(&mut self.limits, other.limits, |sum, limit| {
@@ -258,16 +255,6 @@ impl Figures {
         });
         merge(&mut self.routes, other.routes, |sum, route| sum.add(&route));
         merge(&mut self.services, other.services, Service::add);
-    }
-
-    /// Returns true if the heavy keys of a gate are missing. If they were asked for, its host has an older release.
-    #[must_use]
-    pub fn lacks_keys(&self) -> bool {
-        self.has_gate_without_keys
-            || self
-                .limits
-                .values()
-                .any(|limit| !limit.per.is_empty() && limit.top.is_none())
     }
 
     /// Keeps the `most` heaviest keys of each limit. Gates send more, so that their sums are accurate.

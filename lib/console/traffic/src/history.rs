@@ -172,12 +172,6 @@ pub struct Excerpt {
     pub missing_hosts: usize,
 }
 
-/// Returns a mark in the words of this release, also if it comes from an older host.
-fn reworded(mark: &str) -> String {
-    mark.replace("limits file: version", "packet limits file: revision")
-        .replace("requests file: version", "requests file: revision")
-}
-
 impl Excerpt {
     /// Adds the excerpt of another host.
     pub fn add(&mut self, other: Self) {
@@ -187,11 +181,7 @@ impl Excerpt {
             .is_some_and(|since| self.since.is_none_or(|own| since < own))
         {
             self.since = other.since;
-            self.marks = other
-                .marks
-                .into_iter()
-                .map(|(time, text)| (time, reworded(&text)))
-                .collect();
+            self.marks = other.marks;
         }
         for (subject, spans) in other.subjects {
             self.subjects.entry(subject).or_default().extend(spans);

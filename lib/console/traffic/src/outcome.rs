@@ -19,13 +19,11 @@ pub enum Outcome {
     Refused,
     /// The client's connection ended before the response.
     Abandoned,
-    /// A gate of an older release has forwarded it, and does not count statuses.
-    Unknown,
 }
 
 impl Outcome {
     /// All outcomes.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 7] = [
         Self::Success,
         Self::Redirect,
         Self::ClientError,
@@ -33,22 +31,12 @@ impl Outcome {
         Self::Failed,
         Self::Refused,
         Self::Abandoned,
-        Self::Unknown,
     ];
 
     /// Returns its name.
     #[must_use]
     pub const fn name(self) -> &'static str {
-        [
-            "2xx",
-            "3xx",
-            "4xx",
-            "5xx",
-            "failed",
-            "refused",
-            "abandoned",
-            "unknown",
-        ][self as usize]
+        ["2xx", "3xx", "4xx", "5xx", "failed", "refused", "abandoned"][self as usize]
     }
 
     /// Returns the outcome for its own name, or for a reason of the access log.
@@ -71,15 +59,8 @@ impl Outcome {
 impl Route {
     /// Returns the counts by class of status or by reason. They add up to all requests.
     pub fn columns(&self) -> impl Iterator<Item = (&str, Count)> {
-        let known = Count::sum(self.statuses.values().copied());
-        let unknown = (self.forwarded.total > known.total).then(|| Count {
-            total: self.forwarded.total - known.total,
-            rate: (self.forwarded.rate - known.rate).max(0.0),
-        });
         let columns = self.statuses.iter().chain(&self.refused);
-        columns
-            .map(|(name, count)| (name.as_str(), *count))
-            .chain(unknown.map(|count| (Outcome::Unknown.name(), count)))
+        columns.map(|(name, count)| (name.as_str(), *count))
     }
 
     /// Returns the requests with one of these outcomes.
@@ -145,14 +126,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn outcomes_add_up_also_beside_an_older_gate() {
+    fn outcomes_add_up() {
         let counts = |all: &[(&str, u64)]| {
             all.iter()
                 .map(|&(name, total)| (name.to_owned(), Count::of(total)))
                 .collect()
         };
         let route = Route {
-            forwarded: Count::of(150),
+            forwarded: Count::of(97),
             statuses: counts(&[("2xx", 90), ("4xx", 6), ("5xx", 1)]),
             refused: counts(&[
                 ("no_endpoint", 1),
@@ -164,7 +145,7 @@ mod tests {
             ..Route::default()
         };
         let totals = Outcome::ALL.map(|one| route.with(&[one]).total);
-        assert_eq!(totals, [90, 0, 6, 1, 3, 42, 5, 53]);
+        assert_eq!(totals, [90, 0, 6, 1, 3, 42, 5]);
         assert_eq!(totals.iter().sum::<u64>(), route.requests().total);
         assert_eq!(
             route.error_part(|count| count.total as f64),

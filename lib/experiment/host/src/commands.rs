@@ -15,8 +15,8 @@ use weir_language::{
     experiment::{self, Documents, no_such},
 };
 use weir_model::experiment::{
-    End, Experiment, ExperimentId, FLAGS_LEVEL, ListedUsers, Listing, Phase, Record, Seeds, Start,
-    Summary, USERS_LEVEL, Unit, user_identity,
+    End, Experiment, ExperimentId, ListedUsers, Listing, Phase, Record, Seeds, Start, Summary,
+    Unit, user_identity,
 };
 use weir_proto::admin::v1;
 use weir_system::{random_number, unix_time};
@@ -47,16 +47,6 @@ pub fn definition(
     let experiment = experiment::rollout(&request.document, documents, slots, length);
     let experiment = experiment.map_err(Status::failed_precondition)?;
     Ok((experiment, Vec::new()))
-}
-
-/// Describes what a host below the language level of an experiment cannot do.
-#[must_use]
-pub const fn ability_of(level: u32) -> &'static str {
-    match level {
-        ..FLAGS_LEVEL => "run experiments",
-        FLAGS_LEVEL..USERS_LEVEL => "run experiments with flags, metrics or arms that end alone",
-        USERS_LEVEL.. => "run experiments with `users` or a decoded cookie",
-    }
 }
 
 /// Gives the experiment of a request its identity and its seeds.
@@ -172,15 +162,7 @@ pub fn reply(record: &Record, warnings: impl IntoIterator<Item = String>) -> v1:
 
 /// Describes an experiment with its results.
 #[must_use]
-pub fn listed(
-    request: &v1::ListExperimentsRequest,
-    record: &Record,
-    report: Option<Report>,
-) -> v1::ExperimentReply {
-    // One report that an older `weir` cannot read would spoil its whole list.
-    let report = report.filter(|report| {
-        report.users.is_none() || request.name.is_some() || request.reads >= FLAGS_LEVEL
-    });
+pub fn listed(record: &Record, report: Option<Report>) -> v1::ExperimentReply {
     v1::ExperimentReply {
         report: report.map(|report| json!(report).to_string()),
         ..reply(record, None)

@@ -4,9 +4,9 @@
 
 use std::{fs, path::Path, time::Duration};
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use weir_experiment::{Judge, Report, results::Results};
-use weir_model::experiment::{LEVEL, Record, ResultPart, Summary};
+use weir_model::experiment::{Record, ResultPart, Summary};
 use weir_proto::tallies::decode_counts;
 
 fn znode(name: &str) -> Vec<u8> {
@@ -24,15 +24,6 @@ fn stored_records() -> Value {
 
 fn records() -> [Record; 2] {
     serde_json::from_value(stored_records()).unwrap()
-}
-
-#[test]
-fn old_records_are_written_as_older_nodes_expect_them() {
-    assert_eq!(json!(records()), stored_records());
-    assert_eq!(
-        records().map(|record| record.experiment.level()),
-        [LEVEL; 2]
-    );
 }
 
 #[test]

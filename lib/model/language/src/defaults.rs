@@ -74,7 +74,7 @@ fn with_burst(text: &LimitText<'_>, terms: Terms, version: u64) -> Terms {
             rate.warning(small_burst(of_old, burst));
             return terms;
         }
-        // Older versions compute this default differently, and a stored document without it has their meaning.
+        // A stored document of format 1 without this key has another default.
         rate.store_before("burst", &counted(burst, terms.rate.cost));
     }
     Terms {

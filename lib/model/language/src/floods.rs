@@ -9,7 +9,6 @@ use weir_model::{
 
 use crate::{
     document::Value,
-    language::FLOODS_LEVEL,
     problem::Diagnostic,
     quantity::{self, counted},
     reading::{ParsedValue, Reading},
@@ -20,13 +19,11 @@ const MIN_PACKETS_OF_HOST: u64 = 20;
 
 /// Reads `prefer`, and returns its position.
 pub(super) fn prefer(value: Value<'_>) -> Option<Value<'_>> {
-    value.needs(FLOODS_LEVEL, "`prefer`");
     value.one_of(&[("known", ())]).map(|()| value)
 }
 
 /// Reads `ban_for`.
 pub(super) fn ban_for(value: &Value<'_>) -> Option<Duration> {
-    value.needs(FLOODS_LEVEL, "`ban_for`");
     // The usual advice for durations names milliseconds, which are too short here.
     let duration = |text: &str| {
         let advice = match (text.parse::<u32>(), quantity::from_clock_notation(text)) {

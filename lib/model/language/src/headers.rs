@@ -2,7 +2,7 @@
 
 use weir_model::policy::{IcmpType, LengthRange, Protocol};
 
-use crate::{document::Value, language::MATCHES_LEVEL, problem::Diagnostic};
+use crate::{document::Value, problem::Diagnostic};
 
 /// The length of an IPv4 header without options, which is the shortest packet.
 const MIN_PACKET_BYTES: u16 = 20;
@@ -15,20 +15,15 @@ pub(super) fn protocol(value: &Value<'_>) -> Option<Protocol> {
         let text = value.string()?;
         !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
     };
-    let protocol = if is_numbered {
-        numbered_protocol(value)?
+    if is_numbered {
+        numbered_protocol(value)
     } else {
-        value.one_of(&Protocol::NAMES)?
-    };
-    if let Protocol::Other(_) = protocol {
-        value.needs(MATCHES_LEVEL, &format!("`proto = \"{protocol}\"`"));
+        value.one_of(&Protocol::NAMES)
     }
-    Some(protocol)
 }
 
 fn numbered_protocol(value: &Value<'_>) -> Option<Protocol> {
     let number = match value.is_string() {
-        // `integer` would store a string as a number, which older versions cannot read either.
         true => value.parsed(|digits| {
             let number = digits.parse().ok().filter(|number| *number > 0);
             number.ok_or_else(|| Diagnostic::new(format!("`proto` is {digits}, expected 1 to 255")))
@@ -36,9 +31,7 @@ fn numbered_protocol(value: &Value<'_>) -> Option<Protocol> {
         false => u8::try_from(value.integer(1..=u64::from(u8::MAX))?).ok()?,
     };
     let protocol = Protocol::of(number);
-    if !matches!(protocol, Protocol::Other(_)) {
-        value.store_string(&protocol.to_string());
-    } else if EXTENSION_HEADERS.contains(&number) {
+    if matches!(protocol, Protocol::Other(_)) && EXTENSION_HEADERS.contains(&number) {
         value.warning(Diagnostic::new(format!(
             "in IPv6, {number} is an extension header, and limits see the protocol behind it"
         )));
@@ -48,7 +41,6 @@ fn numbered_protocol(value: &Value<'_>) -> Option<Protocol> {
 
 /// Reads `icmp_types`, and returns them sorted and without repetitions.
 pub(super) fn icmp_types(value: &Value<'_>) -> Vec<IcmpType> {
-    value.needs(MATCHES_LEVEL, "`icmp_types`");
     if value.is_empty_list() {
         value.error(
             Diagnostic::new("an empty list would match every message")
@@ -84,7 +76,6 @@ fn icmp_type(value: &Value<'_>) -> Option<IcmpType> {
 
 /// Reads `length`: a number of bytes, or a range.
 pub(super) fn length(value: &Value<'_>) -> Option<LengthRange> {
-    value.needs(MATCHES_LEVEL, "`length`");
     if !value.is_integer() {
         return value.parsed(length_range);
     }

@@ -3,22 +3,9 @@
 /// The newest value of `version` in limits files. Version 2 has other defaults than version 1.
 pub const LIMITS_VERSION: u64 = 2;
 
-/// The newest [`Need`](crate::Need) that this version supports. A daemon registers with it, so that
-/// no host gets a document that it cannot read. Version 0.1.0 registers without a level, which means
-/// 0.
+/// The newest [`Need`](crate::Need) that this release supports. Daemons and gates announce it, so that no host
+/// gets a document that it cannot read. Release 0.8.0 has level 17, and all keys of one later release share the next.
 pub const LANGUAGE_LEVEL: u32 = 17;
-
-/// The lowest level with `version = 2`, `block`, keys by destination, and the matches that came with them.
-pub(super) const MATCHES_LEVEL: u32 = 5;
-
-/// The lowest level with `prefer` and `ban_for`.
-pub(super) const FLOODS_LEVEL: u32 = 6;
-
-/// The lowest level with `replies` in `[bans]`.
-pub(super) const BAN_REPLIES_LEVEL: u32 = 12;
-
-/// The lowest level with `on_expiry = "keep"`.
-pub(super) const KEEP_LEVEL: u32 = 13;
 
 /// Maximum number of `to` prefixes, and of `from` prefixes, of one limit.
 pub const MAX_PREFIXES_PER_LIMIT: usize = 1_024;
@@ -33,8 +20,6 @@ pub const MAX_SOURCE_LISTS: usize = 64;
 pub const MAX_LISTS: usize = 64;
 /// Maximum number of port ranges of one limit, after overlapping and adjacent ones are merged.
 pub const MAX_PORT_RANGES: usize = 32;
-/// The same for hosts below [`MATCHES_LEVEL`].
-pub(super) const MAX_PORT_RANGES_OF_OLD: usize = 8;
 
 const _: () = assert!(MAX_SOURCE_PREFIXES == 65_536);
 

@@ -8,7 +8,7 @@ use weir_model::{
 use crate::{
     document::{Table, Value},
     headers,
-    language::{MATCHES_LEVEL, MAX_PORT_RANGES, MAX_PORT_RANGES_OF_OLD, MAX_PREFIXES_PER_LIMIT},
+    language::{MAX_PORT_RANGES, MAX_PREFIXES_PER_LIMIT},
     problem::{Diagnostic, Severity},
     quantity::Rate,
     reach,
@@ -37,8 +37,7 @@ pub(super) fn read<'d>(table: &mut Table<'d>) -> MatchText<'d> {
     let (to_places, to) = prefixes(table.optional("to"));
     let (from_places, from) = prefixes(table.optional("from"));
     reach::check_families((&to_places, &to), (&from_places, &from));
-    let [to_file, from_file] =
-        ["to_file", "from_file"].map(|key| list_path(table.optional(key), 1));
+    let [to_file, from_file] = ["to_file", "from_file"].map(|key| table.optional(key)?.list_path());
     let known_sources = match &from_file {
         // The content of a host's list is unknown here.
         Some(_) => None,
@@ -46,7 +45,9 @@ pub(super) fn read<'d>(table: &mut Table<'d>) -> MatchText<'d> {
         None => Some(&from[..]),
     };
     let except = exceptions(table.optional("except"), known_sources);
-    let except_file = list_path(table.optional("except_file"), MATCHES_LEVEL);
+    let except_file = table
+        .optional("except_file")
+        .and_then(|value| value.list_path());
     let replies = table.optional("replies");
     let protocol = table.optional("proto").map(|value| {
         let meaning = headers::protocol(&value)?;
@@ -56,9 +57,6 @@ pub(super) fn read<'d>(table: &mut Table<'d>) -> MatchText<'d> {
     let length = table.optional("length");
     let ports = table.optional("ports");
     let source_ports = table.optional("source_ports");
-    if let Some(source_ports) = &source_ports {
-        source_ports.needs(1, "`source_ports`");
-    }
     let tcp_flags = table.optional("tcp_flags");
     let fragments = table
         .optional("fragments")
@@ -102,7 +100,6 @@ pub(super) fn read<'d>(table: &mut Table<'d>) -> MatchText<'d> {
 }
 
 fn treatment_of_replies(value: &Value<'_>) -> Option<Replies> {
-    value.needs(MATCHES_LEVEL, "`replies`");
     value.one_of(&[("limit", Replies::Limit), ("pass", Replies::Pass)])
 }
 
@@ -272,20 +269,12 @@ fn prefixes(value: Option<Value<'_>>) -> (Vec<Value<'_>>, Vec<Prefix>) {
         .unzip()
 }
 
-/// Returns the path of a list, whose key hosts can read from `level` on.
-fn list_path(value: Option<Value<'_>>, level: u32) -> Option<String> {
-    let value = value?;
-    value.needs(level, &format!("`{}`", value.key()));
-    value.list_path()
-}
-
 /// Returns the prefixes of `except`. Prefixes that exclude no source, or all of them, cause a
 /// warning or an error.
 fn exceptions(value: Option<Value<'_>>, from: Option<&[Prefix]>) -> Vec<Prefix> {
     let Some(value) = value else {
         return Vec::new();
     };
-    value.needs(1, "`except`");
     // An empty list excludes nothing, as written.
     if value.is_empty_list() {
         return Vec::new();
@@ -349,13 +338,6 @@ fn covers(prefixes: &[(Value<'_>, Prefix)]) -> Vec<Option<Prefix>> {
 /// Returns the port ranges, sorted, with overlapping and adjacent ones merged.
 fn port_ranges(value: &Value<'_>) -> Vec<PortRange> {
     let merged = value.port_ranges(MAX_PORTS).unwrap_or_default();
-    if merged.len() > MAX_PORT_RANGES_OF_OLD {
-        let what = format!(
-            "more than {MAX_PORT_RANGES_OF_OLD} ranges in `{}`",
-            value.key()
-        );
-        value.needs(MATCHES_LEVEL, &what);
-    }
     if merged.len() > MAX_PORT_RANGES {
         value.error(
             Diagnostic::new(format!(
@@ -383,11 +365,6 @@ fn flags(value: &Value<'_>) -> Option<TcpFlags> {
         let Some((bit, must_be_set)) = element.parsed(flag) else {
             continue;
         };
-        if let Some(text) = element.string()
-            && text.contains(|letter: char| letter.is_ascii_uppercase())
-        {
-            element.store_string(&text.to_ascii_lowercase());
-        }
         if flags.mask & bit != 0 {
             element.error(
                 Diagnostic::new("the flag is already in the list")

@@ -9,13 +9,13 @@ pub struct Outcome<T> {
     pub value: Option<T>,
     /// Errors and warnings, in the order of the file.
     pub problems: Vec<Problem>,
-    /// The key or value that needs the newest version; `None` if every version can read the text.
+    /// The key or value that needs the highest level; `None` if the last release can read the text.
     pub need: Option<Need>,
     /// The prefix lists that the text names, each once.
     pub lists: Vec<NamedList>,
 }
 
-/// A key or value that older versions reject.
+/// A key or value that the last release rejects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Need {
     /// The lowest [`LANGUAGE_LEVEL`](crate::LANGUAGE_LEVEL) that can read it.

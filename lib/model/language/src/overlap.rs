@@ -10,8 +10,6 @@ use weir_model::{
 
 use crate::{document::Value, problem::Diagnostic, syntax::LimitText};
 
-/// The maximum in versions that read level 0 of the language.
-const RULES_OF_LEVEL_0: usize = 8;
 /// Maximum number of limits listed in a message.
 const MAX_LISTED_NAMES: usize = 16;
 
@@ -26,16 +24,11 @@ pub(super) fn check(limits: &[LimitText<'_>]) {
         value.error(diagnostic(limits, &everywhere, "any destination"));
         return;
     }
-    if let Some(ninth) = everywhere.get(RULES_OF_LEVEL_0) {
-        let count = everywhere.len();
-        let value = &limits[*ninth].name.value;
-        value.needs(1, &format!("{count} limits on any destination"));
-    }
     let Some((prefix, count)) = most_crowded(&matches) else {
         return;
     };
     let count = count + everywhere.len();
-    if count <= RULES_OF_LEVEL_0 {
+    if count <= MAX_RULES_PER_SERVICE {
         return;
     }
     // One message is enough, since other prefixes with too many rules share these limits.
@@ -49,10 +42,7 @@ pub(super) fn check(limits: &[LimitText<'_>]) {
         .iter()
         .rev()
         .find_map(|limit| place(&limits[*limit], prefix));
-    let Some(value) = last else { return };
-    if count <= MAX_RULES_PER_SERVICE {
-        value.needs(1, &format!("{count} limits on {prefix}"));
-    } else {
+    if let Some(value) = last {
         value.error(diagnostic(limits, &covering, &format!("{prefix}")));
     }
 }

@@ -6,11 +6,10 @@ use std::{
 };
 
 use weir_model::{
-    ban::BANS_LEVEL,
     identity::LimitId,
     policy::{
-        FORGETTING_LEVEL, FleetSettings, Limit, MAX_LIMITS, MEMBERS, MIN_LEASES_TO_FORGET, Policy,
-        Promise, Replies, Unparsed,
+        FleetSettings, Limit, MAX_LIMITS, MEMBERS, MIN_LEASES_TO_FORGET, Policy, Promise, Replies,
+        Unparsed,
     },
     prefix::Prefix,
 };
@@ -21,8 +20,8 @@ use crate::{
     document::{Table, Value},
     floods,
     language::{
-        BAN_REPLIES_LEVEL, LIMITS_VERSION, MATCHES_LEVEL, MAX_DESTINATION_PREFIXES, MAX_LISTS,
-        MAX_PREFIXES_PER_LIMIT, MAX_SOURCE_LISTS, Scope,
+        LIMITS_VERSION, MAX_DESTINATION_PREFIXES, MAX_LISTS, MAX_PREFIXES_PER_LIMIT,
+        MAX_SOURCE_LISTS, Scope,
     },
     management, overlap,
     problem::Diagnostic,
@@ -105,13 +104,7 @@ fn policy(mut root: Table<'_>, scope: Scope, version: u64) -> Option<Policy> {
 /// Reads `version`. An invalid one is an error, and counts as 1 for the rest of the file.
 fn version(root: &mut Table<'_>) -> u64 {
     let value = root.required("version", &LIMITS_VERSION.to_string());
-    let version = value.and_then(|value| {
-        let version = value.integer(1..=LIMITS_VERSION)?;
-        if version > 1 {
-            value.needs(MATCHES_LEVEL, "`version = 2`");
-        }
-        Some(version)
-    });
+    let version = value.and_then(|value| value.integer(1..=LIMITS_VERSION));
     version.unwrap_or(1)
 }
 
@@ -152,14 +145,12 @@ fn fleet_settings(mut table: Table<'_>, scope: Scope) -> Option<FleetSettings> {
 
 /// Reads `[bans]`, and returns the prefixes of its `except`, and its `replies`.
 fn bans(value: &Value<'_>) -> (Vec<Prefix>, Replies) {
-    value.needs(BANS_LEVEL, "`[bans]`");
     let Some(mut table) = value.table() else {
         return Default::default();
     };
-    let replies = table.optional("replies").and_then(|replies| {
-        replies.needs(BAN_REPLIES_LEVEL, "`replies` in `[bans]`");
-        replies.one_of(&[("limit", Replies::Limit), ("pass", Replies::Pass)])
-    });
+    let replies = table
+        .optional("replies")
+        .and_then(|replies| replies.one_of(&[("limit", Replies::Limit), ("pass", Replies::Pass)]));
     let except = table
         .optional("except")
         .filter(|except| !except.is_empty_list());
@@ -174,7 +165,6 @@ fn bans(value: &Value<'_>) -> (Vec<Prefix>, Replies) {
 
 /// Reads `forget_after`. A host alone has nobody to forget, and keeps its limits without a daemon.
 fn forget_after(value: &Value<'_>, scope: Scope) -> Option<Option<Duration>> {
-    value.needs(FORGETTING_LEVEL, "`forget_after`");
     let silence = value.amount(|text| quantity::duration(text).map(Reading::plain))?;
     if silence < MIN_FORGET_AFTER || silence > MAX_FORGET_AFTER {
         let (problem, remedy) = match silence < MIN_FORGET_AFTER {
@@ -282,10 +272,6 @@ fn limit(text: LimitText<'_>, max_members: u32, scope: Scope, version: u64) -> O
     if text.blocks {
         let terms = terms(&text, max_members, scope);
         return Some(assembled(text, &terms, compile::block(&terms)));
-    }
-    if text.rate.meaning.in_plain_words().is_none() {
-        let rate = &text.rate.value;
-        rate.needs(1, "a rate without whole tokens per s, min or h");
     }
     let written = terms(&text, max_members, scope);
     let terms = defaults::completed(&text, written, version);

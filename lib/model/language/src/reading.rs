@@ -1,5 +1,4 @@
-//! Conversion of single values. Common spellings are accepted; if older versions are stricter, the stored
-//! document gets the plain spelling.
+//! Conversion of single values. Common spellings are accepted.
 
 use std::ops::RangeInclusive;
 
@@ -7,37 +6,23 @@ use toml::de::DeValue;
 
 use crate::{document::Value, number::whole, problem::Diagnostic, suggest::closest};
 
-/// The meaning of a text, and its spelling.
+/// The meaning of a text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reading<T> {
     /// The meaning.
     pub meaning: T,
-    /// The versions that can read the text.
-    pub wording: Wording,
     /// A warning, if the author may have meant something else.
     pub warning: Option<Diagnostic>,
 }
 
 impl<T> Reading<T> {
-    /// Returns an unambiguous meaning in a plain spelling.
+    /// Returns an unambiguous meaning.
     pub const fn plain(meaning: T) -> Self {
         Self {
             meaning,
-            wording: Wording::Plain,
             warning: None,
         }
     }
-}
-
-/// The versions of Weir that can read a text.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Wording {
-    /// Every version can read the text.
-    Plain,
-    /// Only this version can read the text, but every version can read this equivalent one.
-    Other(String),
-    /// Only this version can read the text, and there is no equivalent for older ones.
-    New,
 }
 
 /// The meaning of a key's value, with its position.
@@ -94,16 +79,9 @@ impl<'d> Value<'d> {
             _ => read(self.string()?),
         };
         match read {
-            Ok(Reading {
-                meaning,
-                wording,
-                warning,
-            }) => {
+            Ok(Reading { meaning, warning }) => {
                 if let Some(warning) = warning {
                     self.warning(warning);
-                }
-                if let Wording::Other(words) = wording {
-                    self.store_string(&words);
                 }
                 Some(meaning)
             }
@@ -122,10 +100,7 @@ impl<'d> Value<'d> {
             return None;
         };
         let same = |(word, _): &&(&str, T)| word.eq_ignore_ascii_case(found.trim());
-        if let Some((word, meaning)) = words.iter().find(same) {
-            if *word != found {
-                self.store_string(word);
-            }
+        if let Some((_, meaning)) = words.iter().find(same) {
             return Some(*meaning);
         }
         let known = known();
@@ -164,7 +139,6 @@ impl<'d> Value<'d> {
                     self.expected(&format!("the number {expected}"));
                     return None;
                 };
-                self.store(&number.to_string());
                 (number.to_string(), Some(number))
             }
             _ => {
@@ -191,8 +165,7 @@ impl<'d> Value<'d> {
             let mut words = words.into_iter();
             words.find(|(word, _)| word.eq_ignore_ascii_case(text.trim()))
         });
-        if let Some((word, meaning)) = in_string {
-            self.store(word);
+        if let Some((_, meaning)) = in_string {
             return Some(meaning);
         }
         let boolean = found.as_bool();
@@ -206,7 +179,6 @@ impl<'d> Value<'d> {
     #[must_use]
     pub fn list(&self, most: usize) -> Option<Vec<Value<'d>>> {
         let Some(elements) = self.value.get_ref().as_array() else {
-            self.store_as_list();
             return Some(Vec::from([self.clone()]));
         };
         let values = || elements.iter().map(|element| self.sibling(element));

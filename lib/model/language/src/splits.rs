@@ -11,7 +11,7 @@ use std::{
 };
 
 use weir_model::{
-    experiment::{LEVEL, Seeds},
+    experiment::Seeds,
     identity::LimitId,
     policy::{
         ArmSources, Arms, FleetSettings, Limit, MAX_RULES_PER_SERVICE, MAX_SPLITS, Policy, Split,
@@ -23,7 +23,7 @@ use crate::{
     document::Document,
     language::{MAX_SOURCE_LISTS, Scope},
     management,
-    outcome::{Need, Outcome},
+    outcome::Outcome,
     overlap,
     problem::{Problem, Severity},
 };
@@ -102,12 +102,7 @@ pub(super) fn check(scope: Scope, stored: &str) -> Outcome<Policy> {
     // A split's table is not a limits document, and has no needs as one.
     let arms = stored.split(SEPARATOR).skip(1);
     let needs = arms.filter_map(|arm| read(scope, arm).need);
-    let experiments = Need {
-        level: LEVEL,
-        what: "experiments".to_owned(),
-    };
-    let needs = needs.chain(outcome.need).chain([experiments]);
-    outcome.need = needs.max_by_key(|need| need.level);
+    outcome.need = needs.chain(outcome.need).max_by_key(|need| need.level);
     match parse(scope, stored) {
         Ok(policy) => outcome.value = Some(policy),
         Err(message) => {

@@ -7,7 +7,6 @@ use weir_model::policy::{Cost, Key, KeyAddress, Limit, Mode, OnExpiry, Promise};
 use crate::{
     document::{Table, Value},
     floods,
-    language::MATCHES_LEVEL,
     matching::{self, MatchText},
     problem::Diagnostic,
     quantity::{self, Fraction, Rate},
@@ -76,10 +75,7 @@ pub(super) fn read(mut table: Table<'_>) -> Option<LimitText<'_>> {
         .and_then(|value| parsed(value, name));
     let matching = matching::read(&mut table);
     let per = table.optional_as("per", |value| placed(value, key));
-    let block = table.optional_as("block", |value| {
-        value.needs(MATCHES_LEVEL, "`block`");
-        placed(value, Value::boolean)
-    });
+    let block = table.optional_as("block", |value| placed(value, Value::boolean));
     let blocks = matches!(&block, Some(Some(block)) if block.meaning);
     let rate = match block {
         Some(Some(block)) if blocks => no_packets(block.value, &mut table),
@@ -109,16 +105,12 @@ pub(super) fn read(mut table: Table<'_>) -> Option<LimitText<'_>> {
     let floor = table.optional_as("floor", |value| amount(value, quantity::percentage));
     let on_expiry = table.optional_as("on_expiry", |value| {
         placed(value, |value| {
-            let on_expiry = value.one_of(&[
+            value.one_of(&[
                 ("floor", OnExpiry::Floor),
                 ("keep", OnExpiry::Keep),
                 ("closed", OnExpiry::Closed),
                 ("open", OnExpiry::Open),
-            ])?;
-            if on_expiry == OnExpiry::Keep {
-                value.needs(crate::language::KEEP_LEVEL, "`on_expiry = \"keep\"`");
-            }
-            Some(on_expiry)
+            ])
         })
     });
     let mode = table.optional("mode").map_or(Some(Mode::Enforce), |value| {
@@ -271,10 +263,7 @@ fn key(value: &Value<'_>) -> Option<Key> {
             );
             return None;
         }
-        Some(destination) => {
-            destination.needs(MATCHES_LEVEL, "`per` by destination");
-            (EACH_DESTINATION, &destinations)
-        }
+        Some(_) => (EACH_DESTINATION, &destinations),
     };
     let length = |value: &Option<Value<'_>>, default: u8, most| match value {
         Some(value) => u8::try_from(value.integer(1..=most)?).ok(),

@@ -1,15 +1,11 @@
 //! The key `scope`, which limits on packets and on requests have.
 
-use weir_model::{
-    policy::Promise,
-    world::{WORLD_LEVEL, scope_name},
-};
+use weir_model::{policy::Promise, world::scope_name};
 
 use crate::{document::Value, problem::Diagnostic};
 
 /// Reads `scope`. Returns true for `"world"`.
 pub(super) fn read(value: &Value<'_>) -> Option<bool> {
-    value.needs(WORLD_LEVEL, "`scope`");
     value.one_of(&[false, true].map(|is_worldwide| (scope_name(is_worldwide), is_worldwide)))
 }
 

@@ -37,7 +37,11 @@ fn messages(severity: Severity, lines: &str) -> Vec<String> {
 }
 
 #[test]
-fn stored_documents_have_plain_spellings() {
+fn other_spellings_are_stored_as_written_and_mean_the_same() {
+    let policy = |lines: &str| {
+        assert_eq!(stored(lines), lines);
+        Draft::of(&limit(lines)).outcome.value
+    };
     const RATE: &str = "rate = \"1k packets/s\"";
     for (line, expected) in [
         ("proto = \"UDP\"", "proto = \"udp\""),
@@ -68,21 +72,25 @@ fn stored_documents_have_plain_spellings() {
         ("burst = \"2 000 packets\"", "burst = \"2000 packets\""),
     ] {
         assert_eq!(
-            stored(&format!("{RATE}\n{line}")),
-            format!("{RATE}\n{expected}")
+            policy(&format!("{RATE}\n{line}")),
+            policy(&format!("{RATE}\n{expected}"))
         );
     }
     assert_eq!(
-        stored("rate = \"6 connections/10s\" # a guess\nproto = \"tcp\"\nburst = \"9 conns\""),
-        "rate = \"36 connections/min\" # a guess\nproto = \"tcp\"\nburst = \"9 connections\""
+        policy("rate = \"6 connections/10s\" # a guess\nproto = \"tcp\"\nburst = \"9 conns\""),
+        policy("rate = \"36 connections/min\"\nproto = \"tcp\"\nburst = \"9 connections\"")
+    );
+    assert_eq!(
+        policy("rate = \"48 packets/day\""),
+        policy("rate = \"2 packets/h\"")
     );
     let quoted = Draft::of("version = \"1\"\n[[limit]]\nname = \"a\"\nrate = \"1k packets/s\"\n");
-    assert!(quoted.document.starts_with("version = 1\n"));
+    assert!(weir_language::parse(&quoted.document).is_ok());
 }
 
-/// Older versions use a tenth of a second as the default burst.
+/// In a stored document of format 1, the default burst is a tenth of a second.
 #[test]
-fn defaults_that_differ_from_older_versions_are_stored() {
+fn the_default_burst_of_format_1_is_stored() {
     assert_eq!(
         stored("proto = \"tcp\"\n  rate = \"48 connections/min\"   # each\nports = [443]"),
         "proto = \"tcp\"\n  burst = \"10 connections\"\n  rate = \"48 connections/min\"   # each\nports = [443]"
@@ -190,22 +198,6 @@ fn lines_of_the_stored_document_map_to_the_file() {
             "{stored} {found}"
         );
     }
-}
-
-/// Hosts with an older version cannot read a rate without a plain spelling.
-#[test]
-fn a_rate_without_a_plain_spelling_needs_a_newer_version() {
-    let day = limit("rate = \"500 packets/day\"");
-    let draft = Scope::Fleet.draft(&day);
-    assert!(draft.outcome.value.is_some() && draft.document.contains("\"500 packets/day\""));
-    assert_eq!(draft.outcome.need.map(|need| need.level), Some(1));
-    let hour = limit("rate = \"48 packets/day\"");
-    assert!(
-        Scope::Fleet
-            .draft(&hour)
-            .document
-            .contains("\"2 packets/h\"")
-    );
 }
 
 #[test]
@@ -354,7 +346,7 @@ fn only_a_stored_mark_makes_limits_apply_to_the_default_management() {
             draft.outcome.value
         );
         assert_eq!(Scope::Fleet.draft(&draft.document).document, draft.document);
-        // Earlier releases read the addition as a comment.
+        // Release 0.8.0 reads the addition as a comment.
         let added = draft.document.strip_prefix(text).unwrap().trim();
         assert!(added.lines().all(|line| line.starts_with('#')), "{added}");
     }

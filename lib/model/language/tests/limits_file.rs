@@ -324,11 +324,10 @@ proptest! {
 }
 
 #[test]
-fn forget_after_needs_no_limit_and_a_release_that_reads_it() {
+fn forget_after_needs_no_limit() {
     let text = |time: &str| format!("version = 1\n[fleet]\nforget_after = {time}\n");
     let checked = weir_language::check(&text("\"1h\""));
     assert_eq!(checked.problems, []);
-    assert_eq!(checked.need.as_ref().map(|need| need.level), Some(4));
     let hour = Duration::from_secs(3_600);
     assert_eq!(
         checked.into_result().unwrap().fleet.forget_after,

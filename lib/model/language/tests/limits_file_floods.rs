@@ -27,16 +27,13 @@ fn messages(scope: Scope, severity: Severity, limits: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn both_keys_show_in_differences_need_a_new_host_and_keep_the_bucket() {
+fn both_keys_show_in_differences_and_keep_the_bucket() {
     for (without, with, field, shown) in [
         ("", PREFER, "prefer", "known"),
         ("per = {}", BAN, "ban_for", "300s"),
     ] {
         let before = weir_language::check(&text(&[without]));
         let after = weir_language::check(&text(&[with]));
-        assert_eq!(before.need.unwrap().level, 5);
-        let need = after.need.unwrap();
-        assert_eq!((need.level, need.what), (6, format!("`{field}`")));
 
         let [before, after] = [before.value, after.value].map(Option::unwrap);
         assert_eq!(before.limits[0].revision, after.limits[0].revision);

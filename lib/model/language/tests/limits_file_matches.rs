@@ -3,7 +3,6 @@
 use weir_language::{Draft, Problem, Severity};
 use weir_model::{
     Limit,
-    ban::BANS_LEVEL,
     change::{Change, changes},
     policy::{KeyAddress, Protocol},
 };
@@ -71,11 +70,6 @@ fn every_new_key_shows_in_differences_and_needs_a_new_host() {
         (RATE, &ports, "proto", "udp"),
     ] {
         let outcome = weir_language::check(&text(1, amount, lines));
-        assert_eq!(
-            outcome.need.as_ref().map(|need| need.level),
-            Some(BANS_LEVEL),
-            "{lines}"
-        );
         let found = changes(&before, &outcome.into_result().unwrap());
         let [(_, Change::Changed(fields))] = &found[..] else {
             panic!("{lines}: {found:?}");
@@ -85,24 +79,12 @@ fn every_new_key_shows_in_differences_and_needs_a_new_host() {
             .any(|one| (one.field, &*one.after) == (field, after));
         assert!(has_field, "{lines}: {fields:?}");
     }
-    for file in ["version = 2", "version = 1\n[bans]"] {
-        assert_eq!(
-            weir_language::check(file).need.unwrap().level,
-            BANS_LEVEL,
-            "{file}"
-        );
-    }
 }
 
 #[test]
-fn the_number_of_a_common_protocol_is_stored_as_its_name() {
-    let draft = Draft::of(&text(1, RATE, "proto = 17\nports = [53]"));
-    assert_eq!(draft.outcome.need, None);
-    assert!(
-        draft.document.contains("proto = \"udp\"\n"),
-        "{}",
-        draft.document
-    );
+fn the_number_of_a_common_protocol_means_its_name() {
+    let numbered = Draft::of(&text(1, RATE, "proto = 17\nports = [53]")).document;
+    assert_eq!(limit(&numbered).matches.protocol, Protocol::Udp);
     let quoted = Draft::of(&text(1, RATE, "proto = \"6\"")).document;
     assert_eq!(limit(&quoted).matches.protocol, Protocol::Tcp);
 }
@@ -264,11 +246,10 @@ fn a_file_may_have_only_exceptions_from_bans() {
 }
 
 #[test]
-fn bans_that_let_replies_pass_need_a_new_level() {
+fn bans_can_let_replies_pass() {
     let file = "version = 2\n[bans]\nreplies = \"pass\"\n";
     assert!(
         weir_language::parse(file).unwrap().fleet.ban_replies == weir_model::policy::Replies::Pass
     );
-    assert_eq!(weir_language::check(file).need.unwrap().level, 12);
     assert!(messages("version = 2\n[bans]\nreplies = true\n")[0].contains("replies"));
 }

@@ -63,31 +63,6 @@ fn exceptions_without_effect_cause_a_warning() {
 }
 
 #[test]
-fn new_keys_have_a_language_level() {
-    let need = |lines: &str| weir_language::check(&text(lines)).need;
-    assert_eq!(need("from = [\"192.0.2.1\"]"), None);
-    let found = need("proto = \"udp\"\nexcept = [\"192.0.2.1\"]").unwrap();
-    assert_eq!((found.level, &found.what[..]), (1, "`except`"));
-    assert_eq!(need("except = []"), Some(found.clone()));
-    assert!(found.level <= weir_language::LANGUAGE_LEVEL);
-    let limit = |name: u32, to: &str| {
-        format!("[[limit]]\nname = \"l{name}\"\nrate = \"1k packets/s\"\n{to}\n")
-    };
-    let many = |count, to: &str| {
-        let limits: String = (0..count).map(|name| limit(name, to)).collect();
-        weir_language::check(&format!("version = 1\n{limits}")).need
-    };
-    for to in ["", "to = [\"10.0.0.0/8\"]"] {
-        assert_eq!(many(8, to), None);
-        let found = many(9, to).unwrap();
-        assert!(
-            found.level == 1 && found.what.starts_with("9 limits on "),
-            "{found:?}"
-        );
-    }
-}
-
-#[test]
 fn source_ports_are_written_like_ports() {
     let policy = read("proto = \"udp\"\nsource_ports = [53, \"1900-1902\", 123, 1903]");
     let ports = &policy.limits[0].matches.source_ports;

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use proptest::{collection::vec, prelude::*, sample::subsequence, test_runner::RngSeed};
 use weir_language::{
-    LANGUAGE_LEVEL,
     experiment::{self, Documents, edited_requests, rollout},
     requests::{Scope, check, is_requests_file},
 };
@@ -193,15 +192,13 @@ fn actions_attributes_and_limits_are_bounded() {
 }
 
 #[test]
-fn actions_make_a_requests_file_of_a_new_level() {
+fn actions_make_a_requests_file() {
     for text in [
         ACTIONS,
         "version = 1\n  [[ action ]]\nname = 'a'",
         "version = 1\naction = []",
     ] {
         assert!(is_requests_file(text), "{text}");
-        let level = check(text, Scope::Fleet).need.unwrap().level;
-        assert!((9..=LANGUAGE_LEVEL).contains(&level));
     }
     assert!(is_requests_file("[[actions]]") && is_requests_file("[action]"));
     assert!(!is_requests_file("action = 'drop' # [[action]]"));

@@ -24,7 +24,7 @@ fn read(version: u32, lines: &str) -> Outcome<Requests> {
 }
 
 #[test]
-fn each_newer_key_needs_a_level_and_appears_in_the_differences() {
+fn each_key_appears_in_the_differences() {
     for line in [
         "jwt.issuer = ['https://id.example.net', 'id.example.net']",
         "jwt.tenants = 'any'\njwt.issuer = 'https://id.example.net/{tenantid}'",
@@ -49,8 +49,6 @@ fn each_newer_key_needs_a_level_and_appears_in_the_differences() {
             },
         );
         let after = read(1, line);
-        assert_eq!(before.need, None);
-        assert_eq!(after.need.map(|need| need.level), Some(7), "{line}");
         let found = format!(
             "{:?}",
             changes(&before.value.unwrap(), &after.value.expect(line))

@@ -184,29 +184,25 @@ fn a_placeholder_without_a_source_gets_a_warning() {
 }
 
 #[test]
-fn each_new_key_needs_level_14_and_is_listed_as_a_change() {
+fn each_key_is_listed_as_a_change() {
     #[rustfmt::skip]
     let cases = [
-        ("limit", "RATE; per = 'user'", "; block_for = '1day'", "`block_for`", "block_for"),
-        ("limit", "RATE", "; advertise = false", "`advertise`", "advertise"),
-        ("limit", "TOKENS", "; compressed_prompt = '2k tokens'", "`compressed_prompt`", "compressed_prompt"),
-        ("limit", "CHAT", "; per = 'body:Model'", "`body:Model` in `per`", "body:Model"),
-        ("limit", "CHAT", "; only.body.model = 'o3'", "`body` in `only` or `except`", "body:model is"),
-        ("limit", "CHAT", "; except.body.model = 'o3'", "`body` in `only` or `except`", "body:model is"),
-        ("limit", "RATE", "; per = 'header:x-forwarded-user'", "`x-forwarded-user` in a limit", "x-forwarded-user"),
-        ("service", "", "slots.per_endpoint = 1", "`slots`", "slots.per_endpoint"),
-        ("route", "", "error.body = '{status}'", "`error`", "error.body"),
-        ("route", "", "request_headers.set.x-a = '{address}'", "`{address}`", "{address}"),
-        ("route", "", "request_headers.set.x-a = '{user}'", "`{user}`", "{user}"),
-        ("route", "", "request_headers.set.x-a = '{path:id}'", "`{path:id}`", "{path:id}"),
-        ("route", "", "request_headers.set.x-a = '{claim:email}'", "`{claim:email}`", "{claim:email}"),
+        ("limit", "RATE; per = 'user'", "; block_for = '1day'", "block_for"),
+        ("limit", "RATE", "; advertise = false", "advertise"),
+        ("limit", "TOKENS", "; compressed_prompt = '2k tokens'", "compressed_prompt"),
+        ("limit", "CHAT", "; per = 'body:Model'", "body:Model"),
+        ("limit", "CHAT", "; only.body.model = 'o3'", "body:model is"),
+        ("limit", "CHAT", "; except.body.model = 'o3'", "body:model is"),
+        ("limit", "RATE", "; per = 'header:x-forwarded-user'", "x-forwarded-user"),
+        ("service", "", "slots.per_endpoint = 1", "slots.per_endpoint"),
+        ("route", "", "error.body = '{status}'", "error.body"),
+        ("route", "", "request_headers.set.x-a = '{address}'", "{address}"),
+        ("route", "", "request_headers.set.x-a = '{user}'", "{user}"),
+        ("route", "", "request_headers.set.x-a = '{path:id}'", "{path:id}"),
+        ("route", "", "request_headers.set.x-a = '{claim:email}'", "{claim:email}"),
     ];
-    for (entry, older, added, named, listed) in cases {
+    for (entry, older, added, listed) in cases {
         let [before, after] = [older, &[older, added].concat()].map(|lines| file(entry, lines));
-        assert!(
-            check(&before, Scope::Fleet).need.unwrap().level < 14,
-            "{older}"
-        );
         let outcome = check(&after, Scope::Fleet);
         assert!(
             outcome
@@ -216,8 +212,6 @@ fn each_new_key_needs_level_14_and_is_listed_as_a_change() {
             "{:?}",
             outcome.problems
         );
-        let need = outcome.need.unwrap();
-        assert_eq!((need.level, &*need.what), (14, named));
         let found = format!("{:?}", changes(&valid(&before), &valid(&after)));
         assert!(found.contains(listed), "{found}");
     }

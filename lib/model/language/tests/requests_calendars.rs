@@ -138,15 +138,12 @@ fn mistakes_are_named() {
 }
 
 #[test]
-fn older_releases_get_neither_key() {
+fn a_monthly_plan_allows_both_keys() {
     for key in ["reset = true", "time_zone = ' europe/berlin'"] {
         let text = file(&format!(
             "quota = '1 requests/h'; plans = {{ gold = '9 requests/month' }}; {key}"
         ));
         let outcome = check(&text, Scope::Fleet);
-        assert!(
-            outcome.value.is_some() && outcome.need.is_some_and(|need| need.level == 15),
-            "{key}"
-        );
+        assert!(outcome.value.is_some(), "{key}");
     }
 }

@@ -3,7 +3,7 @@
 use proptest::{collection::vec, prelude::*, test_runner::RngSeed};
 use weir_language::{
     Outcome,
-    requests::{LEVEL, Scope, check},
+    requests::{Scope, check},
 };
 use weir_model::requests::{CostSource, Requests, changes};
 
@@ -24,17 +24,12 @@ fn source(outcome: Outcome<Requests>) -> Option<CostSource> {
     Some(outcome.value?.limits[0].cost.clone()?.source)
 }
 
-fn is_new(outcome: &Outcome<Requests>) -> bool {
-    outcome.need.as_ref().is_some_and(|need| need.level > LEVEL)
-}
-
 #[test]
-fn each_form_needs_its_level_and_appears_in_a_diff() {
+fn each_form_appears_in_a_diff() {
     let before = read(1, &json("'model-tokens'"));
-    assert!(!is_new(&before));
     for cost in ["'model-tokens'".into(), json("'a + b'"), json("['a']")] {
         let after = read(1, &cost);
-        assert!(is_new(&after) && after.problems.is_empty(), "{cost}");
+        assert!(after.problems.is_empty(), "{cost}");
         let found = changes(before.value.as_ref().unwrap(), &after.value.unwrap());
         assert_eq!(found.len(), 1, "{cost}");
     }
@@ -68,7 +63,7 @@ fn mistakes_get_advice() {
 #[test]
 fn version_1_takes_a_malformed_sum_as_one_path() {
     let outcome = read(1, &json("'c++.lines'"));
-    assert!(!is_new(&outcome) && outcome.problems.len() == 1);
+    assert_eq!(outcome.problems.len(), 1);
     assert_eq!(
         source(outcome),
         Some(CostSource::ResponseJson(vec![vec!["c++.lines".into()]]))

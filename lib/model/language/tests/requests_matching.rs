@@ -69,7 +69,7 @@ fn patterns_of_other_products_are_translated() {
 }
 
 #[test]
-fn variables_and_wildcards_reach_no_older_host() {
+fn variables_and_wildcards_cause_no_message() {
     for route in [
         ("/{userId}", ""),
         ("/", "host = '*.a.test'"),
@@ -77,7 +77,6 @@ fn variables_and_wildcards_reach_no_older_host() {
     ] {
         let outcome = check(&file(&[route]), Scope::Fleet);
         assert_eq!(outcome.problems, []);
-        assert_eq!(outcome.need.map(|need| need.level), Some(8), "{route:?}");
     }
 }
 

@@ -53,16 +53,15 @@ fn mistakes_are_named() {
 }
 
 #[test]
-fn only_the_new_keys_need_the_new_level() {
-    for (keys, is_new) in [
-        ("RATE; per = 'customer'", false),
-        ("RATE; per = 'user'", true),
-        ("RATE; per = 'plan'", true),
-        ("RATE; FAIR", true),
+fn keys_of_customers_and_minimums_cause_no_message() {
+    for keys in [
+        "RATE; per = 'customer'",
+        "RATE; per = 'user'",
+        "RATE; per = 'plan'",
+        "RATE; FAIR",
     ] {
         let outcome = check(&file(keys), Scope::Fleet);
         assert_eq!(outcome.problems, [], "{keys}");
-        assert_eq!(outcome.need.unwrap().level == 10, is_new, "{keys}");
     }
 }
 

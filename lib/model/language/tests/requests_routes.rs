@@ -41,7 +41,7 @@ fn route(defaults: &str, lines: &str) -> Route {
 }
 
 #[test]
-fn each_key_needs_its_level_and_appears_in_a_diff() {
+fn each_key_appears_in_a_diff() {
     let before = read("", "").value.unwrap();
     for (line, key, is_inherited) in [
         ("path = '/a/{id}'", "path", false),
@@ -95,7 +95,6 @@ fn each_key_needs_its_level_and_appears_in_a_diff() {
     ] {
         let after = read("", line);
         assert_eq!(after.problems, [], "{line}");
-        assert_eq!(after.need.unwrap().level, 8, "{line}");
         assert_eq!(
             read(line, "").value,
             after.value.clone().filter(|_| is_inherited),

@@ -3,7 +3,7 @@
 use proptest::{prelude::*, sample::select, test_runner::RngSeed};
 use weir_language::{
     Outcome,
-    requests::{LEVEL, Scope, check},
+    requests::{Scope, check},
 };
 use weir_model::{
     change::Change,
@@ -38,7 +38,7 @@ fn location(url: &str) -> Option<Location> {
 }
 
 #[test]
-fn each_key_needs_its_level_and_appears_in_a_diff() {
+fn each_key_appears_in_a_diff() {
     let added = |base, line, key| (base, [base, line].concat(), key);
     for (before, after, key) in [
         added(LISTED, "sticky = 'customer'", "sticky"),
@@ -62,8 +62,6 @@ fn each_key_needs_its_level_and_appears_in_a_diff() {
         ),
     ] {
         let [before, after] = [before, &after].map(|lines| read(1, lines));
-        assert!(before.need.is_none_or(|need| need.level <= LEVEL), "{key}");
-        assert!(after.need.is_some_and(|need| need.level > LEVEL), "{key}");
         let found = changes(&before.value.unwrap(), &after.value.expect(key));
         let Change::Changed(fields) = &found[0].change else {
             panic!("{found:?}")

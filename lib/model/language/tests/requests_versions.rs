@@ -164,20 +164,6 @@ fn mistaken_origins_are_refused() {
     }
 }
 
-#[test]
-fn older_hosts_get_nothing_that_they_would_refuse() {
-    let level = |text: &str| check(text, Scope::Fleet).need.map(|need| need.level);
-    assert_eq!(level(&with_route("cors.origins = 'https://a.test'")), None);
-    assert_eq!(level(&version_2(&with_route(""))), Some(7));
-    for line in [
-        "case = 'any'",
-        "auth = 'anonymous'",
-        "cors.origins = 'tauri://localhost'",
-    ] {
-        assert_eq!(level(&with_route(line)), Some(7), "{line}");
-    }
-}
-
 proptest! {
     #[test]
     fn accepted_origins_are_in_their_final_form(origin in "(HTTP|https|a-b|1|ä)?(://|:)(A|b\\.c|\\[::1\\]|@)(:80|:443|:0|/|/a){0,2}") {

@@ -53,7 +53,6 @@ fn policy(in_force: &[String], splits: &[(Split, &[String])]) -> Result<Policy, 
     )?;
     assert_eq!(base(&stored), document(in_force));
     let checked = weir_language::check(&stored);
-    assert_eq!(checked.need.as_ref().unwrap().level, 3);
     assert!(Scope::Fleet.draft(&stored).outcome.value.is_none());
     Ok(checked.into_result().unwrap())
 }
@@ -152,17 +151,6 @@ fn arms_that_cannot_be_enforced_are_refused_with_the_cause() {
     refused(&now, &five, "at most 4 experiments");
     let many = |rate| -> Vec<_> { (0..17).map(|n| keyed(&format!("l{n}"), rate)).collect() };
     refused(&many(10), &[(whole("a"), &many(20))], "34 limits apply");
-}
-
-#[test]
-fn a_new_key_of_an_arm_needs_hosts_that_can_read_it() {
-    let arm = document(&[limit("login", 10, "per = {}\nlength = \"0-64\"")]);
-    let splits = [(split("a", 0..10_000), vec![arm])];
-    let stored = with_splits(Scope::Fleet, &document(&[keyed("login", 10)]), &splits);
-    assert_eq!(
-        weir_language::check(&stored.unwrap()).need.unwrap().what,
-        "`length`"
-    );
 }
 
 #[test]

@@ -10,7 +10,7 @@ use weir_language::{
     regions::{self, Fit},
     requests::{self, Scope},
 };
-use weir_model::world::{Places, WORLD_LEVEL};
+use weir_model::world::Places;
 
 const WORLD: &str = "scope = 'world'";
 const PERCENTS: [u32; 3] = [40, 35, 25];
@@ -46,9 +46,6 @@ fn assert_scope<T>(text: &str, error: Option<&str>, check: impl Fn(&str) -> Outc
         }
         let in_fleet = check(&text.replace("world", "Fleet"));
         assert!(in_fleet.value.is_some(), "{text}");
-        assert_eq!(in_fleet.need.unwrap().level, WORLD_LEVEL);
-        let need = check(&text.replace(WORLD, "")).need;
-        assert!(need.is_none_or(|need| need.level < WORLD_LEVEL));
     }
 }
 

@@ -20,15 +20,6 @@ use crate::{
 /// Maximum number of arms, including the one in force.
 pub const MAX_ARMS: usize = 4;
 
-/// The lowest language level of a daemon that can run experiments.
-pub const LEVEL: u32 = 3;
-
-/// The lowest level with flags, metrics of applications, and arms that end alone.
-pub const FLAGS_LEVEL: u32 = 11;
-
-/// The lowest level that decodes cookies, and has `users` in arms.
-pub const USERS_LEVEL: u32 = 15;
-
 /// An experiment, checked against the documents in force.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Experiment {
@@ -68,26 +59,6 @@ pub struct Experiment {
 }
 
 impl Experiment {
-    /// Returns the lowest language level that can read and run it.
-    #[must_use]
-    pub fn level(&self) -> u32 {
-        let lists_users = self.arms.iter().any(|arm| !arm.users.is_empty());
-        if self.decodes_cookie || lists_users {
-            USERS_LEVEL
-        } else {
-            self.level_after_end()
-        }
-    }
-
-    /// Returns the lowest level that can keep its record and its results, once no user is assigned any more.
-    pub(super) fn level_after_end(&self) -> u32 {
-        let is_new = self.stops_arms_alone
-            || self.unit == Unit::Id
-            || !self.metrics.is_empty()
-            || self.flags().next().is_some();
-        if is_new { FLAGS_LEVEL } else { LEVEL }
-    }
-
     /// Returns the bytes that stand for a user, whether a request, a call or a command names that user.
     #[inline]
     #[must_use]

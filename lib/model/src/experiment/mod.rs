@@ -15,10 +15,7 @@ pub use crate::policy::assignment::{
     Assigned, Assignment, GROUPS, SLOTS, Salts, Seeds, arm_ranges, mix, text_slot,
 };
 pub use admission::{MAX_FINISHED, Start};
-pub use definition::{
-    ADDRESS_KEY, Arm, Decide, DescriptorRate, Experiment, FLAGS_LEVEL, Guard, LEVEL, MAX_ARMS,
-    USERS_LEVEL, Unit,
-};
+pub use definition::{ADDRESS_KEY, Arm, Decide, DescriptorRate, Experiment, Guard, MAX_ARMS, Unit};
 pub use edit::{Edit, Keys, Section};
 pub use listed::{ListedUsers, Listing, user_identity};
 pub use metric::{MAX_NAME_BYTES, MAX_OWN_METRICS, Metric, OwnMetric};

@@ -45,15 +45,6 @@ pub struct Record {
 }
 
 impl Record {
-    /// Returns the lowest language level that can store it without dropping a field that still matters.
-    #[must_use]
-    pub fn level(&self) -> u32 {
-        match self.phase.is_live() {
-            true => self.experiment.level(),
-            false => self.experiment.level_after_end(),
-        }
-    }
-
     /// Returns the assignment in which the units of stopped arms take no part.
     #[must_use]
     pub fn remaining_assignment(&self) -> Assignment {

@@ -34,8 +34,6 @@ pub const MAX_RULES_PER_SERVICE: usize = 32;
 /// The valid range of `max_members`.
 pub const MEMBERS: core::ops::RangeInclusive<u32> = 1..=4_096;
 
-/// The lowest level of the limits language with `forget_after`. Kernels of older releases end no membership.
-pub const FORGETTING_LEVEL: u32 = 4;
 /// Minimum of `forget_after`, in leases. Strict limits close if a fleet has no leader for that long.
 pub const MIN_LEASES_TO_FORGET: u32 = 10;
 

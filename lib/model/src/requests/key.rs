@@ -1,8 +1,7 @@
 //! API keys, which are stored apart from the document.
 //!
-//! Older versions ignore unknown fields of a record, and drop them when they pass it on. So the end of a key is
-//! stored in its field `auth`, as in `partners until 1800000000`. No `[[auth]]` has such a name, and therefore an
-//! older host keeps the record as it is, and never accepts the key.
+//! The end of a key is stored in its field `auth`, as in `partners until 1800000000`. Regions compare digests of the
+//! stored records, so their encoding must stay that of release 0.8.0.
 
 use alloc::{
     collections::BTreeSet,
@@ -131,10 +130,6 @@ pub enum KeyError {
 impl ApiKey {
     /// Maximum number of scopes of a key, or of a route.
     pub const MAX_SCOPES: usize = 16;
-    /// The lowest level of a daemon that accepts keys with an end.
-    pub const EXPIRY_LEVEL: u32 = 7;
-    /// The lowest level of a daemon that reads the table of keys.
-    pub const TABLE_LEVEL: u32 = 10;
 
     /// Returns `auth` with the key's end, if it has one.
     #[must_use]

@@ -85,10 +85,6 @@ pub enum Misfit {
 }
 
 impl Override {
-    /// The lowest level of a daemon that passes overrides to its gates.
-    pub const LEVEL: u32 = 10;
-    /// The lowest level that reads [extended](Self::is_extended) records, and applies [`Setting::DEFAULT_PLAN`].
-    pub const EXTENDED_LEVEL: u32 = 15;
     /// Maximum length of a customer's name, which is that of a whole call. A longer one is refused.
     pub const MAX_CUSTOMER_BYTES: usize = 16 << 10;
     /// Maximum number of overrides of a fleet, or in a file. Further ones are refused.
@@ -116,7 +112,7 @@ impl Override {
         (&self.customer, self.setting.subject())
     }
 
-    /// Returns true if its record has a key that levels below [`Self::EXTENDED_LEVEL`] refuse.
+    /// Returns true if its record has a key that format 1 of its table lacks.
     #[must_use]
     pub fn is_extended(&self) -> bool {
         matches!(self.setting, Setting::MonthStarts(_)) || self.has_outer_blanks()

@@ -8,10 +8,6 @@ pub use places::Places;
 pub use portion::{Portion, Span};
 pub use record::{Region, RegionEntry, RegionsFile, WorldNews, WorldRecord, WorldSeed};
 
-/// The lowest level of the language whose hosts can belong to a world, and read `scope`.
-pub const WORLD_LEVEL: u32 = 16;
-/// The lowest level whose hosts take part in loans between regions.
-pub const LOANS_LEVEL: u32 = 17;
 /// Minimum number of regions in a world.
 pub const MIN_REGIONS: usize = 2;
 /// Maximum number of regions in a world.

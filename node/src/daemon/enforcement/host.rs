@@ -111,19 +111,6 @@ impl LocalHost {
         }
     }
 
-    /// Removes the limit in which older versions of Weir keep the offenders of `drop_for`, from a kernel without a
-    /// policy. Otherwise it goes with the next activation of one.
-    pub(super) fn remove_offender_limit(&mut self) {
-        let has_only_that = |maps: &Dataplane| {
-            maps.active_policy() == PolicyVersion(0) && maps.limits().eq([LimitId::of("drop_for")])
-        };
-        if self.dataplane.as_ref().is_some_and(has_only_that)
-            && let Err(error) = self.remove_limits()
-        {
-            error!(%error, "could not remove the limit that an older version has left for `drop_for`");
-        }
-    }
-
     /// Removes the limits of another fleet.
     pub(super) fn remove_limits(&mut self) -> Result<(), DataplaneError> {
         self.prepared = None;

@@ -510,31 +510,3 @@ fn a_host_gives_up_its_limits_before_it_joins_a_fleet() {
         });
     }
 }
-
-#[test]
-fn the_limit_of_an_older_daemon_for_offenders_goes_away() {
-    for text in [None, Some(document(&[("a", "4000", "")]))] {
-        on_host(|directory, mut enforcement| {
-            if let Some(text) = &text {
-                activate(&mut enforcement, PolicyVersion(1), text);
-            }
-            let own = enforcement.policy().map(|active| active.policy.clone());
-            let mut policy = own.unwrap_or_default();
-            let expected = Vec::from_iter(policy.limits.iter().map(|limit| limit.id));
-            let scale = weir_model::Scale { fraction_bits: 0 };
-            let offenders = Limit::strict("drop_for", scale, Amount::ZERO);
-            policy.limits = policy.limits.into_iter().chain([offenders]).collect();
-            let mut dataplane = enforcement.host.dataplane.take().unwrap();
-            let version = dataplane.active_policy();
-            dataplane.activate(&policy, version).unwrap();
-            drop(enforcement);
-
-            let state_file = StateFile::open(&directory.join("state"), NODE, "test").unwrap();
-            let restarted = Enforcement::new(NODE, Some(dataplane), state_file);
-            assert_eq!(
-                Vec::from_iter(restarted.dataplane().unwrap().limits()),
-                expected
-            );
-        });
-    }
-}

@@ -63,7 +63,7 @@ impl Daemon {
         borrowed.sort_by(|one, other| other.ratio.total_cmp(&one.ratio));
         borrowed.truncate(MAX_NAMED_LOANS);
         PacketLoans {
-            takes_part: leader.is_some_and(|leader| leader.takes_part_in_loans()),
+            takes_part: leader.is_some(),
             borrowed,
             ended_lenders,
         }

@@ -23,7 +23,6 @@ use weir_system::in_background;
 
 use super::{
     copies::{Comparison, Wanted},
-    leftovers,
     shards::{Writer, bans_of, digest, from_wire},
 };
 use crate::{
@@ -40,7 +39,6 @@ const FAILURES_TO_REPORT: u32 = 10;
 
 /// Copies the bans of all other regions whenever this node leads a region.
 pub(crate) async fn copy_bans(world: World, bans: Bans) {
-    tokio::spawn(leftovers::remove_ended(world.clone(), bans.store().clone()));
     let task = move |world, state| follow_record(world, state, bans.store().clone());
     world.while_leading(task).await;
 }

@@ -6,7 +6,6 @@
 
 mod copies;
 mod follow;
-mod leftovers;
 mod service;
 mod shards;
 

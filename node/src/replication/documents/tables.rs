@@ -1,12 +1,12 @@
 //! Makes this region's API keys and overrides equal to the source's.
 //!
-//! Removals come first. So a key is revoked even while a member is too old for another one, and a full shard has room.
+//! Removals come first. So a full shard has room.
 
 use std::collections::BTreeMap;
 
 use tonic::Status;
 use weir_coord::zookeeper::table::{Change, Row as _};
-use weir_model::requests::{ApiKey, Override, Requests};
+use weir_model::requests::{ApiKey, Override};
 use weir_system::in_background;
 
 use crate::{
@@ -16,8 +16,7 @@ use crate::{
 
 pub(super) async fn store_keys(copy: &LocalCopy, offered: Rows<ApiKey>) -> Result<(), Status> {
     let (mut stored, own, _) = copy.editions().keys().await.map_err(status)?;
-    let count = offered.shards().map(|shard| shard.rows().len()).sum();
-    let (revoked, added, expires) = in_background(move || {
+    let (revoked, added) = in_background(move || {
         let revoked = own
             .missing_in(&offered, 0)
             .filter(|(_, successor)| successor.is_none());
@@ -27,11 +26,7 @@ pub(super) async fn store_keys(copy: &LocalCopy, offered: Rows<ApiKey>) -> Resul
                 .missing_in(&own, 0)
                 .map(|(key, _)| (key.id(), Some(key.clone()))),
         );
-        let expires = added
-            .values()
-            .flatten()
-            .any(|key| key.expires_at_seconds.is_some());
-        (revoked, added, expires)
+        (revoked, added)
     })
     .await;
     if !revoked.is_empty() {
@@ -44,11 +39,6 @@ pub(super) async fn store_keys(copy: &LocalCopy, offered: Rows<ApiKey>) -> Resul
     if added.is_empty() {
         return Ok(());
     }
-    if expires {
-        copy.check_readers(ApiKey::EXPIRY_LEVEL, "accept keys that expire")
-            .await?;
-    }
-    copy.check_room_for_keys(&stored, count).await?;
     copy.store().copy_keys(stored, added).await.map_err(status)
 }
 
@@ -74,16 +64,6 @@ pub(super) async fn store_overrides(
     if new.is_empty() {
         return Ok(());
     }
-    let document = copy.document().borrow().clone();
-    let none = Requests::default();
-    copy.check_readers_of_overrides().await?;
-    copy.check_readers_of(
-        &new,
-        document
-            .as_ref()
-            .map_or(&none, |document| &document.requests),
-    )
-    .await?;
     copy.copy_overrides(new.into_iter().map(Change::Put).collect())
         .await
 }

@@ -181,7 +181,7 @@ fn limits<'a>(limits: impl Iterator<Item = &'a v1::OverviewLimit>) -> Table {
                 rounded(row.rate),
                 rounded(row.burst),
                 key(row.per.as_ref()),
-                row.is_block(),
+                row.block(),
             ),
             &(
                 rounded(row.offered),
@@ -231,7 +231,7 @@ fn shares<'a>(nodes: impl Iterator<Item = &'a v1::NodeRow>) -> Table {
                     rounded(share.rate),
                     rounded(share.floor),
                     key(share.per.as_ref()),
-                    share.is_block(),
+                    share.block(),
                 ),
                 &(
                     rounded(share.share),

@@ -40,7 +40,7 @@ impl ExperimentFeed for ExperimentFeedService {
         self.old_gates.admit(level)?;
         let feed = async move {
             tokio::select! {
-                _ = send_each(records, level, &sender) => {}
+                _ = send_each(records, &sender) => {}
                 () = sender.closed() => {}
             }
         };
@@ -53,23 +53,20 @@ impl ExperimentFeed for ExperimentFeedService {
 
 async fn send_each(
     mut records: RecordsWatch,
-    level: u32,
     sender: &mpsc::Sender<Result<LiveExperiments, Status>>,
 ) -> Option<()> {
     loop {
         // While a message waits for a slow gate, later changes merge into one.
         let permit = sender.reserve().await.ok()?;
         let latest = records.wait_for(Option::is_some).await.ok()?.clone()?;
-        permit.send(Ok(message(&latest, level)));
+        permit.send(Ok(message(&latest)));
         records.changed().await.ok()?;
     }
 }
 
-/// Returns the live records that a gate of this language level can read.
-fn message(records: &[Record], level: u32) -> LiveExperiments {
-    let live = records
-        .iter()
-        .filter(|record| record.phase.is_live() && record.experiment.level() <= level);
+/// Returns the live records.
+fn message(records: &[Record]) -> LiveExperiments {
+    let live = records.iter().filter(|record| record.phase.is_live());
     let texts = live.map(|record| serde_json::to_string(record).expect("a record is JSON"));
     LiveExperiments {
         records: texts.collect(),

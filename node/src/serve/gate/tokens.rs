@@ -14,7 +14,7 @@ use tokio::{
     time::timeout,
 };
 use tokio_stream::{Stream, StreamExt as _, wrappers::ReceiverStream};
-use tonic::{Code, Request, Response, Status, Streaming, codegen::BoxStream};
+use tonic::{Request, Response, Status, Streaming, codegen::BoxStream};
 use weir_coord::zookeeper::StoredWorld;
 use weir_model::{FleetId, world::Region};
 use weir_proto::regions::{
@@ -177,12 +177,7 @@ impl TokensService {
         if is_redial {
             calls.metadata_mut().insert(REDIAL_KEY, 1.into());
         }
-        let replies = region.borrow(calls).await.map_err(|status| {
-            match (status.code(), status.message()) {
-                (Code::Unimplemented, "") => Status::unimplemented("it runs a release before 0.7"),
-                _ => status,
-            }
-        })?;
+        let replies = region.borrow(calls).await?;
         Ok(Box::pin(replies.into_inner()))
     }
 

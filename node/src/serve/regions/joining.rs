@@ -10,7 +10,7 @@ use weir_coord_core::{
 use weir_model::{
     FleetId,
     names::join_names,
-    world::{MAX_REGIONS, RegionsFile, WORLD_LEVEL, WorldNews, WorldRecord, WorldSeed},
+    world::{MAX_REGIONS, RegionsFile, WorldNews, WorldRecord, WorldSeed},
 };
 use weir_proto::regions::{
     fleet_from_wire, fleet_to_wire,
@@ -172,10 +172,7 @@ impl Application<'_> {
         {
             return Err(policy_status(&PolicyError::OnTrial(version)));
         }
-        let absent = self
-            .copy
-            .check_readers(WORLD_LEVEL, "read a regions file")
-            .await?;
+        let absent = self.copy.check_readers(None).await?;
         Ok(Vec::from_iter(absent))
     }
 

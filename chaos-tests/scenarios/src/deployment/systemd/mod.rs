@@ -135,11 +135,7 @@ fn log_in(sandbox: &Sandbox, number: usize) -> Result<Terminal> {
 /// Follows the tutorial on two machines, adds the third, and applies the quotas of the trials.
 fn form_fleet(machines: &mut [Terminal; 3]) -> Result<()> {
     TUTORIAL.follow_on("1. Install the package", machines)?;
-    for machine in machines.iter_mut() {
-        // Older packages have no gate file.
-        machine.run(r#"mkdir -p /etc/weir; [ -e /etc/weir/gate.toml ] || echo 'http.listen = "[::]:80"' >/etc/weir/gate.toml"#)?;
-    }
-    // Older packages cannot make the secret, and ignore its file.
+    // The package of 0.8.0 cannot make the secret, and ignores its file.
     machines[0].run(r#"weir secret --help || weir() { if [ $1 = secret ]; then tr -d - </proc/sys/kernel/random/uuid | install -m 0600 /dev/stdin /etc/weir/fleet.secret; else command weir "$@"; fi; }"#)?;
     TUTORIAL.follow_on("2. Start ZooKeeper", &mut machines[..2])?;
     TUTORIAL.follow_on("3. Two hosts, one budget", &mut machines[..2])?;

@@ -168,16 +168,6 @@ pub fn beside_dead_borrower(seed: u64) -> f64 {
     admitted / (CALM * 2.0 / 3.0)
 }
 
-/// Returns the parts that the regions admit while one is flooded, if `ap` has a release without loans.
-#[must_use]
-pub fn beside_old_region(seed: u64, flooded: usize) -> Vec<f64> {
-    let make_old = |regions: &mut Regions| regions.fleets[AP].region_mut().loans.is_old = true;
-    let mut regions = Regions::quiet(calm(seed, None), &[40, 35, 25], make_old);
-    regions.set_traffic(flooded, FLOOD);
-    regions.run_for(Duration::from_secs(2));
-    regions.admitted_parts(AFTERMATH)
-}
-
 /// Returns the parts that the regions admit while `eu` receives nothing from `us`, which is idle. `ap` is flooded too.
 #[must_use]
 pub fn beside_one_way_link(seed: u64) -> Vec<f64> {

@@ -32,12 +32,7 @@ pub(crate) struct Campaign {
 }
 
 impl Campaign {
-    pub(crate) fn new(
-        record: TermRecord,
-        stored: Option<EnvelopeRecord>,
-        rules: Rules,
-        now: Nanos,
-    ) -> Self {
+    pub(crate) fn new(record: TermRecord, rules: Rules, now: Nanos) -> Self {
         let mut sets = record.voter_sets();
         if rules.breaks(Mutation::FormerVotersForgotten) {
             let newest = sets.len().saturating_sub(1);
@@ -50,7 +45,7 @@ impl Campaign {
             promised: BTreeSet::new(),
             powered_off: BTreeSet::new(),
             agreed: None,
-            latest: stored,
+            latest: None,
             since: now,
         }
     }

@@ -112,8 +112,6 @@ pub(crate) struct Loans {
     pub(crate) since: Cached<Nanos>,
     /// The longest loan that `term` records. No longer one is offered or used.
     pub(crate) recorded: Duration,
-    /// The nodes whose last registration in this term had a release without loans, each with true while that lasts.
-    pub(crate) old_nodes: BTreeMap<NodeId, bool>,
     /// The other regions of the record, of which there are fewer than `MAX_REGIONS`.
     pub(crate) regions: BTreeMap<FleetId, OtherRegion>,
     /// The regions that have had offers, also from earlier leaders. A removed one stays until its loans have ended.
@@ -137,7 +135,6 @@ impl Loans {
         Self {
             since: Cached(now),
             recorded,
-            old_nodes: BTreeMap::new(),
             regions: BTreeMap::new(),
             accounts: BTreeMap::new(),
             adopted: BTreeSet::new(),

@@ -3,7 +3,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::time::Duration;
 
-use weir_model::{Amount, Generation, Incarnation, Limit, Nanos, NodeId, policy::FORGETTING_LEVEL};
+use weir_model::{Amount, Generation, Incarnation, Limit, Nanos, NodeId};
 
 use super::member::{Count, Member};
 use crate::{
@@ -72,8 +72,9 @@ pub(crate) struct Roster {
     pub(crate) awaited: BTreeMap<NodeId, bool>,
     /// Members and registered nodes whose latest registration in this term had no interfaces.
     pub(crate) without_interfaces: BTreeSet<NodeId>,
-    /// Members whose latest registration in this term was of a release without `forget_after`.
-    pub(crate) too_old_to_forget: BTreeSet<NodeId>,
+    /// Members and registered nodes whose latest registration in this term was of [too old a release](crate::release).
+    /// The leader ignores their messages, so they get no grant or loan, and have no vote.
+    pub(crate) too_old: BTreeSet<NodeId>,
     /// The zones in the latest registrations of this term.
     pub(crate) zones: BTreeMap<NodeId, Zone>,
     /// The hosts that keep slots of locks; `None` while they are unknown.
@@ -83,22 +84,21 @@ pub(crate) struct Roster {
 }
 
 impl Roster {
-    /// Records the zones of the registered nodes, and which of them have interfaces.
+    /// Records the zones of the registered nodes, and which of them have interfaces or are too old.
     pub(crate) fn set_live(&mut self, live: &[LiveNode]) {
         let members = &mut self.members;
         self.without_interfaces
             .retain(|node| members.contains_key(node));
-        self.too_old_to_forget
-            .retain(|node| members.contains_key(node));
+        self.too_old.retain(|node| members.contains_key(node));
         self.zones.retain(|node, _| members.contains_key(node));
         for LiveNode { record, .. } in live {
             match &record.zone {
                 Some(name) => self.zones.insert(record.node, Zone::of(name)),
                 None => self.zones.remove(&record.node),
             };
-            match record.reads < FORGETTING_LEVEL {
-                true => self.too_old_to_forget.insert(record.node),
-                false => self.too_old_to_forget.remove(&record.node),
+            match crate::release::is_too_old(&record.version) {
+                true => self.too_old.insert(record.node),
+                false => self.too_old.remove(&record.node),
             };
             let has_changed = match record.limits_packets() {
                 true => self.without_interfaces.remove(&record.node),

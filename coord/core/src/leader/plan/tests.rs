@@ -170,7 +170,6 @@ impl Pair {
                 term: Term(1),
                 ..TermRecord::NO_LEADER
             },
-            adopted: None,
             members: (0..NODES - 1).map(member).collect(),
             policy: (version, policy([10_000, 300, 3])),
             in_force: PolicyRecord::settled(version),

@@ -1,8 +1,8 @@
 //! The hashes of API keys. A record never changes: it is added, and later deleted. An operator may then add
 //! the same key again, so that its id returns with another record.
 //!
-//! Up to [`MAX_SINGLE_KEYS`] have a znode each, which every release reads. The change that adds more moves all keys
-//! into the 256 znodes of a table, in the same directory. Readers always join both forms.
+//! The keys are in the 256 znodes of a table. Release 0.8.0 gives each of the first 10,000 a znode of its own, in the
+//! same directory. Readers join both forms, and the next change moves all keys into the table.
 //!
 //! Each change also writes the directory's own data, so that ZooKeeper records its time, and adds itself to the history
 //! there. By these a host finds out that ZooKeeper has come back with an older state, also if that was changed
@@ -36,13 +36,6 @@ use crate::zookeeper::{
 use directory::{Directory, DirectoryRecord, Head};
 use merge::{followed_by, marks_of};
 use writes::{Wanted, Write, additions};
-
-/// Maximum number of keys with a znode of their own. Every node lists them after each change, and a listing ends
-/// at 1 MB.
-const MAX_SINGLE_KEYS: usize = 10_000;
-/// Maximum number of keys that a region copies at once into znodes of their own. More move all keys into the table, which
-/// every node of a region can read, and reads much sooner.
-const MAX_SINGLE_COPIES: usize = 1_000;
 
 /// Number of attempts at a write of the directory or of the revoked ids, which all changes share. Each failure means
 /// that another change has succeeded. After the last, the change is planned again or refused.
@@ -192,7 +185,7 @@ impl RequestsStore {
                 (wanted, Target::Merged(revision.changed_at_ms))
             };
             let stored = read.clone();
-            let plan = move || stored.transactions(wanted, revision.has_table);
+            let plan = move || stored.transactions(wanted);
             self.write_at_once(&read.directory, in_background(plan).await?, target)
                 .await?;
             directory = self.stored_key_directory().await?;
@@ -207,9 +200,8 @@ impl RequestsStore {
     /// Makes an operator's change. It is planned again after other changes of the same keys or shards.
     async fn change_keys(&self, mut set: KeySet, wanted: Wanted) -> Result<(), PolicyError> {
         let marks = marks_of(&wanted);
-        let moves = set.moves_at(set.count_with(&wanted));
         for _ in 0..MAX_ATTEMPTS {
-            let transactions = set.transactions(wanted.clone(), moves)?;
+            let transactions = set.transactions(wanted.clone())?;
             if self
                 .write_change(set.directory.head.clone(), &transactions, &marks)
                 .await?
@@ -278,11 +270,7 @@ impl RequestsStore {
         self.add_revocations(RevokedKeys::of_ids(revoked.map(|(id, _)| id)))
             .await?;
         let target = Target::Changed(marks_of(&wanted));
-        let plan = move || {
-            let moves =
-                wanted.len() > MAX_SINGLE_COPIES || latest.moves_at(latest.count_with(&wanted));
-            latest.transactions(wanted, moves)
-        };
+        let plan = move || latest.transactions(wanted);
         let is_stored = self
             .write_at_once(&directory, in_background(plan).await?, target)
             .await?;
@@ -300,11 +288,7 @@ impl RequestsStore {
         let directory = latest.directory.clone();
         let changed = || Target::Changed(marks_of(&wanted));
         let target = recovered_from_ms.map_or_else(changed, Target::Recovered);
-        let transactions = in_background(move || {
-            let moves = latest.moves_at(latest.count_with(&wanted));
-            latest.transactions(wanted, moves)
-        })
-        .await?;
+        let transactions = in_background(move || latest.transactions(wanted)).await?;
         self.write_at_once(&directory, transactions, target).await
     }
 
@@ -360,10 +344,11 @@ impl RequestsStore {
     ) -> Result<bool, PolicyError> {
         let options = self.persistent();
         let record = json(record);
-        let effects = Vec::from_iter(writes.iter().filter_map(Write::effect));
-        let proofs = effects.iter().map(|(path, data)| (&**path, *data));
+        let proofs = writes
+            .iter()
+            .map(|write| (&*write.path, Some(&write.data[..])));
         // The next change of any other key replaces the record.
-        let last_resort = effects.is_empty().then_some((API_KEYS, Some(&record[..])));
+        let last_resort = writes.is_empty().then_some((API_KEYS, Some(&record[..])));
         let proofs = Vec::from_iter(proofs.chain(last_resort));
         self.write_proven(&proofs, |writer| {
             self.add_put(writer, API_KEYS, &record, version)?;

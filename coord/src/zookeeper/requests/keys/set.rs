@@ -7,7 +7,7 @@ use weir_model::requests::ApiKey;
 use weir_system::in_background;
 use zookeeper_client::{Client, Stat};
 
-use super::{MAX_SINGLE_KEYS, directory::Directory};
+use super::directory::Directory;
 use crate::zookeeper::{
     link::ZNODES_PER_ROUND_TRIP,
     path::API_KEYS,
@@ -101,12 +101,6 @@ impl KeySet {
             keys.binary_search_by(|key| key.id().as_str().cmp(id))
                 .ok()?,
         )
-    }
-
-    /// Returns true if a change to this number of keys moves them into the table, where older nodes do not find them.
-    #[must_use]
-    pub fn moves_at(&self, count: usize) -> bool {
-        !self.revision().has_table && count > MAX_SINGLE_KEYS.max(self.keys.count())
     }
 
     /// Reads those znodes of a later state that differ. After a failure the set is only good for the next attempt,

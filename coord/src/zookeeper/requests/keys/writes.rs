@@ -8,7 +8,7 @@ use zookeeper_client::{CreateOptions, Error, MultiWriter};
 
 use super::{directory::path_of, set::KeySet};
 use crate::zookeeper::{
-    policy::{PolicyError, RECORD_BYTES_MAX, json},
+    policy::{PolicyError, RECORD_BYTES_MAX},
     table::{Row as _, Shard, shard_path},
 };
 
@@ -18,12 +18,14 @@ const DELETION_BYTES: usize = 128;
 /// The wanted state of some keys by id: the record, or `None` for no key.
 pub(in crate::zookeeper) type Wanted = BTreeMap<String, Option<ApiKey>>;
 
-/// Operations that belong in one transaction. They fail if a znode has changed since it was read.
+/// The write of one shard. It fails if a znode has changed since it was read.
 pub(super) struct Write {
-    /// The keys whose own znodes are deleted.
+    /// The keys that move into the shard, and whose own znodes are deleted.
     deleted: Vec<String>,
-    /// A path with its data, and the version that this replaces.
-    stored: Option<(String, Vec<u8>, Option<i32>)>,
+    pub(super) path: String,
+    pub(super) data: Vec<u8>,
+    /// The version that it replaces; `None` for a new znode.
+    version: Option<i32>,
 }
 
 impl Write {
@@ -35,24 +37,14 @@ impl Write {
         for id in &self.deleted {
             writer.add_delete(&path_of(id), None)?;
         }
-        match &self.stored {
-            Some((path, data, None)) => writer.add_create(path, data, options),
-            Some((path, data, version)) => writer.add_set_data(path, data, *version),
-            None => Ok(()),
+        match self.version {
+            None => writer.add_create(&self.path, &self.data, options),
+            version => writer.add_set_data(&self.path, &self.data, version),
         }
     }
 
-    /// Returns a znode that it changes, with its data afterwards; `None` for a deletion.
-    pub(super) fn effect(&self) -> Option<(String, Option<&[u8]>)> {
-        match &self.stored {
-            Some((path, data, _)) => Some((path.clone(), Some(data))),
-            None => Some((path_of(self.deleted.first()?), None)),
-        }
-    }
-
-    fn bytes(&self) -> usize {
-        self.deleted.len() * DELETION_BYTES
-            + self.stored.as_ref().map_or(0, |(_, data, _)| data.len())
+    const fn bytes(&self) -> usize {
+        self.deleted.len() * DELETION_BYTES + self.data.len()
     }
 }
 
@@ -69,11 +61,7 @@ impl KeySet {
     ///
     /// [`PolicyError::Refused`], with the znode.
     pub fn check_room(&self, keys: &[ApiKey]) -> Result<(), PolicyError> {
-        self.transactions(
-            additions(keys),
-            self.moves_at(self.keys.count() + keys.len()),
-        )
-        .map(drop)
+        self.transactions(additions(keys)).map(drop)
     }
 
     /// Returns the keys in which another set differs from this one.
@@ -92,29 +80,10 @@ impl KeySet {
         wanted
     }
 
-    /// Returns the number of keys after a change.
-    pub(super) fn count_with(&self, wanted: &Wanted) -> usize {
-        let replaced = wanted.keys().filter_map(|id| self.find(id)).count();
-        self.keys.count() - replaced + wanted.values().flatten().count()
-    }
-
-    /// Returns the transactions that bring about a state. They use the table if it exists, or with `moves`.
-    pub(super) fn transactions(
-        &self,
-        mut wanted: Wanted,
-        moves: bool,
-    ) -> Result<Vec<Vec<Write>>, PolicyError> {
+    /// Returns the transactions that bring about a state.
+    pub(super) fn transactions(&self, mut wanted: Wanted) -> Result<Vec<Vec<Write>>, PolicyError> {
         wanted.retain(|id, key| self.find(id) != key.as_ref());
-        let writes = if moves || self.revision().has_table {
-            self.writes_of_table(&wanted)?
-        } else {
-            let write = |(id, key): (String, Option<ApiKey>)| Write {
-                deleted: Vec::from_iter(self.directory.ids.get(&id).cloned()),
-                stored: key.map(|key| (path_of(&id), json(&key), None)),
-            };
-            wanted.into_iter().map(write).collect()
-        };
-        Ok(groups(writes, Write::bytes))
+        Ok(groups(self.writes_of_table(&wanted)?, Write::bytes))
     }
 
     /// Returns a write for each shard that changes, that is missing, or whose keys still have znodes of their own.
@@ -141,7 +110,9 @@ impl KeySet {
             let path = shard_path::<ApiKey>(index);
             let write = Write {
                 deleted,
-                stored: Some((path.clone(), shard.encode(), version)),
+                path: path.clone(),
+                data: shard.encode(),
+                version,
             };
             if shard.rows().len() > ApiKey::MAX_PER_SHARD || write.bytes() > RECORD_BYTES_MAX {
                 return Err(PolicyError::Refused(format!(

@@ -131,23 +131,3 @@ fn the_history_of_1_000_limits_and_5_000_busy_routes_takes_less_than_50_mb() {
         START
     );
 }
-
-#[test]
-fn marks_of_an_older_host_name_revisions() {
-    for (sent, shown) in [
-        ("limits file: version 3", "packet limits file: revision 3"),
-        ("requests file: version 2", "requests file: revision 2"),
-        (
-            "packet limits file: revision 4",
-            "packet limits file: revision 4",
-        ),
-    ] {
-        let mut sum = Excerpt::default();
-        sum.add(Excerpt {
-            since: Some(START),
-            marks: vec![(START, sent.to_owned())],
-            ..Excerpt::default()
-        });
-        assert_eq!(sum.marks[0].1, shown);
-    }
-}

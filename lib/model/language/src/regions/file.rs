@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use weir_model::world::{
     MAX_NAME_BYTES, MAX_NODES, MAX_REGIONS, MIN_REGIONS, Places, RegionEntry, RegionsFile,
-    WORLD_LEVEL,
 };
 
 use super::address;
@@ -36,10 +35,8 @@ pub fn check(text: &str) -> Outcome<RegionsFile> {
 }
 
 fn read(mut root: Table<'_>) -> Option<RegionsFile> {
-    if let Some(version) = root.required("version", &VERSION.to_string())
-        && version.integer(VERSION..=VERSION).is_some()
-    {
-        version.needs(WORLD_LEVEL, "a regions file");
+    if let Some(version) = root.required("version", &VERSION.to_string()) {
+        let _ = version.integer(VERSION..=VERSION);
     }
     let source = root
         .required("source", "\"NAME\"")

@@ -11,7 +11,7 @@ use weir_model::requests::Window;
 use crate::{
     Diagnostic, Value,
     number::{Decimal, Number},
-    quantity::{self, Reading, Wording},
+    quantity::{self, Reading},
     suggest::closest,
     unit::{self, PREFIXES},
 };
@@ -136,7 +136,6 @@ impl Amount {
     fn reading<T>(self, meaning: T) -> Reading<T> {
         Reading {
             meaning,
-            wording: Wording::Plain,
             warning: self.warning,
         }
     }
@@ -176,7 +175,7 @@ fn periodic(text: &str, counted: Counted) -> Result<(Amount, Option<Duration>), 
     let is_month = |word: &&str| word.eq_ignore_ascii_case(every);
     let period = match MONTH_WORDS.iter().any(is_month) {
         true => None,
-        false => Some(quantity::period(text, every)?.0),
+        false => Some(quantity::period(text, every)?),
     };
     Ok((
         Amount::parse(amount, counted, &format!("/{every}"))?,

@@ -2,7 +2,7 @@
 
 use weir_model::requests::{CostSource, Version};
 
-use super::{foreign, language::CONDITIONS_LEVEL, web};
+use super::{foreign, web};
 use crate::{Diagnostic, Value};
 
 /// Maximum number of alternatives in `response_json`.
@@ -21,7 +21,6 @@ pub(super) fn read(cost: &Value<'_>, version: Version) -> Option<CostSource> {
         return None;
     }
     if cost.is_string() {
-        cost.needs(CONDITIONS_LEVEL, "`cost = \"model-tokens\"`");
         return cost.parsed(named);
     }
     let mut table = cost.table()?;
@@ -66,7 +65,6 @@ fn named(text: &str) -> Result<CostSource, Diagnostic> {
 }
 
 fn alternatives(list: &Value<'_>) -> Option<Vec<Vec<String>>> {
-    list.needs(CONDITIONS_LEVEL, "a list in `response_json`");
     if list.is_empty_list() {
         list.error(Diagnostic::new("\"response_json\" has no path").suggest(PATH_ADVICE));
         return None;
@@ -93,12 +91,7 @@ fn alternatives(list: &Value<'_>) -> Option<Vec<Vec<String>>> {
 /// Reads a text outside a list. Version 1 takes a malformed sum as one path, with a warning.
 fn single(value: &Value<'_>, version: Version) -> Option<Vec<String>> {
     match sum(value.string()?) {
-        Ok(paths) => {
-            if paths.len() > 1 {
-                value.needs(CONDITIONS_LEVEL, "a sum in `response_json`");
-            }
-            Some(paths)
-        }
+        Ok(paths) => Some(paths),
         Err(diagnostic) => {
             let literal = value.parsed(path)?;
             foreign::report(value, version, |_| Some(diagnostic));

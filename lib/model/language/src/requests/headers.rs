@@ -4,13 +4,7 @@ use std::time::Duration;
 
 use weir_model::requests::{Cors, HeaderChanges, HeaderPart, LimitHeaders, Version};
 
-use super::{
-    amount,
-    flag::Flags,
-    foreign,
-    language::{APPLICATIONS_LEVEL, BLOCKS_LEVEL, CONDITIONS_LEVEL, MAX_LIST},
-    web,
-};
+use super::{amount, flag::Flags, foreign, language::MAX_LIST, web};
 use crate::{Diagnostic, Value};
 
 /// Headers that describe a connection or the length of a message.
@@ -69,7 +63,6 @@ pub(super) fn request_headers(
 ) -> Option<HeaderChanges> {
     let changes = changes(value, flags, version, Message::Request)?;
     for name in with_secrets(&changes) {
-        value.needs(CONDITIONS_LEVEL, "`{secret:NAME}`");
         if matches!(name, "host" | "x-request-id") {
             value.error(
                 Diagnostic::new(format!(
@@ -83,7 +76,6 @@ pub(super) fn request_headers(
 }
 
 pub(super) fn response_headers(value: &Value<'_>, flags: &Flags<'_>) -> Option<HeaderChanges> {
-    value.needs(CONDITIONS_LEVEL, "`response_headers`");
     // The key is newer than version 2, so no file relies on the lenient reading of version 1.
     let changes = changes(value, flags, Version::Two, Message::Response)?;
     for name in with_secrets(&changes) {
@@ -108,7 +100,6 @@ fn with_secrets(changes: &HeaderChanges) -> impl Iterator<Item = &str> {
 }
 
 pub(super) fn limit_headers(value: &Value<'_>) -> Option<LimitHeaders> {
-    value.needs(CONDITIONS_LEVEL, "`limit_headers`");
     let known = LimitHeaders::NAMES.map(|name| (name, name));
     let names = value.each(MAX_LIST, |name| name.one_of(&known))?;
     let [has_standard, has_x_ratelimit] = known.map(|(name, _)| names.contains(&name));
@@ -239,7 +230,6 @@ fn placeholder(
         return Ok(is_secret_name(name).then(|| HeaderPart::Secret(name.to_string())));
     }
     if let Some(part) = value_of_request(word).filter(|_| message == Message::Request) {
-        place.needs(BLOCKS_LEVEL, &format!("`{part}`"));
         return Ok(Some(part));
     }
     let is_letter = |byte: u8| byte.is_ascii_alphanumeric() || b"_. ".contains(&byte);
@@ -319,15 +309,7 @@ pub(super) fn cors(value: &Value<'_>) -> Option<Option<Cors>> {
     let origins = table.required("origins", "[\"https://shop.example.net\"]");
     let origins = origins.and_then(|value| {
         let value = value.not_empty("list origins, or write \"*\" for all")?;
-        all_or_each(value, |text| {
-            let origin = web::origin(text)?;
-            if origin.contains('*') {
-                value.needs(CONDITIONS_LEVEL, "`*.` in an origin");
-            } else if web::url(text).is_err() {
-                value.needs(APPLICATIONS_LEVEL, "an origin with a scheme of its own");
-            }
-            Ok(origin)
-        })
+        all_or_each(value, web::origin)
     });
     let headers = table.optional_as("headers", |value| all_or_each(&value, web::header_name));
     let expose_headers = table.optional_as("expose_headers", |value| {

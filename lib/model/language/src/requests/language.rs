@@ -1,22 +1,4 @@
-//! The level and the bounds of the requests language, and the scope of a file.
-
-/// The lowest [`LANGUAGE_LEVEL`](crate::LANGUAGE_LEVEL) that can read requests files.
-pub const LEVEL: u32 = 2;
-
-/// The lowest level with `version = 2`, and with the keys of routes, credentials and services that came with it.
-pub(super) const APPLICATIONS_LEVEL: u32 = 7;
-
-/// The lowest level with conditions of limits, costs of language models, and the keys of routes that came with them.
-pub(super) const CONDITIONS_LEVEL: u32 = 8;
-
-/// The lowest level with `[[action]]`.
-pub(super) const ACTIONS_LEVEL: u32 = 9;
-/// The lowest level with `minimum`, with `plan` in `per`, and with `user` on routes.
-pub(super) const MINIMUMS_LEVEL: u32 = 10;
-/// The lowest level with `block_for`, `slots`, fields of bodies, and the keys and placeholders that came with them.
-pub(super) const BLOCKS_LEVEL: u32 = 14;
-/// The lowest level with `reset`, `time_zone`, and the names of flags and actions that came with them.
-pub(crate) const RESETS_LEVEL: u32 = 15;
+//! The bounds of the requests language, and the scope of a file.
 
 /// Maximum number of flags.
 pub(super) const MAX_FLAGS: usize = 1_000;

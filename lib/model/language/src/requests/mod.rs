@@ -26,7 +26,7 @@ pub(super) mod web;
 pub use amount::bytes;
 pub use foreign::absent_feature;
 pub use headers::{FORWARDED_PREFIX, is_always_replaced};
-pub use language::{LEVEL, Scope};
+pub use language::Scope;
 pub use names::is_application_name;
 pub use overrides::{Catalog, Edit};
 pub use root::{check, is_requests_file, parse};

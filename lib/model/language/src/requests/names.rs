@@ -2,7 +2,6 @@
 
 use std::{cell::Cell, collections::BTreeMap};
 
-use super::language::RESETS_LEVEL;
 use crate::{
     Diagnostic, Table, Value,
     suggest::closest,
@@ -83,11 +82,7 @@ impl<'d> Names<'d> {
             );
             return None;
         }
-        let name = value.parsed(|text| self.parse(text))?;
-        if syntax::name(&name).is_err() {
-            value.needs(RESETS_LEVEL, &format!("the {kind} name \"{name}\""));
-        }
-        Some(name)
+        value.parsed(|text| self.parse(text))
     }
 
     fn parse(&self, text: &str) -> Result<String, Diagnostic> {

@@ -2,10 +2,7 @@
 
 use weir_model::{requests::ErrorPage, shared::Shared};
 
-use super::{
-    headers::{DEFAULT_CONTENT_TYPE, media_type},
-    language::BLOCKS_LEVEL,
-};
+use super::headers::{DEFAULT_CONTENT_TYPE, media_type};
 use crate::{Diagnostic, Value};
 
 /// Maximum size of a body. A flood gets it for each request.
@@ -23,7 +20,6 @@ pub(super) fn error(value: &Value<'_>) -> Option<Option<Shared<ErrorPage>>> {
         for_placeholder: "the only placeholder is {status}",
         for_json: "{status} becomes a number",
     };
-    value.needs(BLOCKS_LEVEL, "`error`");
     if value.written() == "false" {
         return Some(None);
     }

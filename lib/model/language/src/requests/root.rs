@@ -1,19 +1,13 @@
 //! The whole file.
 
-use weir_model::{
-    experiment::FLAGS_LEVEL,
-    requests::{Requests, Version},
-};
+use weir_model::requests::{Requests, Version};
 
 use super::{
     action::Actions,
     auth,
     flag::Flags,
     foreign::absent_feature,
-    language::{
-        ACTIONS_LEVEL, APPLICATIONS_LEVEL, MAX_ACTIONS, MAX_AUTHS, MAX_FLAGS, MAX_LIMITS,
-        MAX_ROUTES, MAX_SERVICES, Scope,
-    },
+    language::{MAX_ACTIONS, MAX_AUTHS, MAX_FLAGS, MAX_LIMITS, MAX_ROUTES, MAX_SERVICES, Scope},
     limit,
     names::Names,
     overlaps,
@@ -74,13 +68,7 @@ fn read(mut root: Table<'_>, scope: Scope) -> Option<Requests> {
     let services = Names::read(&mut root, "service", MAX_SERVICES);
     let routes = Names::read(&mut root, "route", MAX_ROUTES);
     let actions = Names::read(&mut root, "action", MAX_ACTIONS).map(Actions::read);
-    if let Some(value) = root.optional("action") {
-        value.needs(ACTIONS_LEVEL, "`[[action]]`");
-    }
     let flags = Names::read(&mut root, "flag", MAX_FLAGS).map(Flags::read);
-    if let Some(value) = root.optional("flag") {
-        value.needs(FLAGS_LEVEL, "`[[flag]]`");
-    }
     let limits = Names::read(&mut root, "limit", MAX_LIMITS);
     let lacks_routes =
         root.is_whole() && routes.as_ref().is_some_and(|(names, _)| names.is_empty());
@@ -158,6 +146,5 @@ fn version(root: &mut Table<'_>) -> Version {
     if value.integer(1..=2) == Some(1) {
         return Version::One;
     }
-    value.needs(APPLICATIONS_LEVEL, "`version = 2`");
     Version::Two
 }

@@ -10,7 +10,7 @@ use weir_language::{
     requests::{self, Scope, is_requests_file},
 };
 use weir_model::{
-    experiment::{Experiment, FLAGS_LEVEL, LEVEL, Metric, USERS_LEVEL},
+    experiment::{Experiment, Metric},
     requests::{HeaderPart, Requests},
 };
 
@@ -64,10 +64,6 @@ fn values_keep_their_type_and_stay_text_in_headers() {
         ),
     ] {
         let outcome = read(&edge(written));
-        assert_eq!(
-            outcome.need.as_ref().map(|need| need.level),
-            Some(FLAGS_LEVEL)
-        );
         let value = outcome.into_result().unwrap().flags.remove(0).value;
         assert_eq!([value.json, value.in_header], [json, in_header]);
     }
@@ -154,10 +150,7 @@ fn metrics_have_a_window_and_no_warm_up() {
         [experiment.warm_up, experiment.within].map(|time| time.as_secs()),
         [0, 86_400]
     );
-    assert_eq!(
-        (experiment.decide.metric, experiment.level()),
-        (Metric::Own(0), USERS_LEVEL)
-    );
+    assert_eq!(experiment.decide.metric, Metric::Own(0));
     assert_eq!(
         experiment.difference(Metric::Own(1), experiment.guards[0].worse_by),
         0.25
@@ -288,11 +281,7 @@ fn arms_end_alone_only_in_new_kinds_of_files() {
         (&[third, no_packets], false),
     ] {
         let experiment = login(replacements).into_result().unwrap();
-        assert_eq!(
-            (experiment.stops_arms_alone, experiment.level() > LEVEL),
-            (expected, expected),
-            "{replacements:?}"
-        );
+        assert_eq!(experiment.stops_arms_alone, expected, "{replacements:?}");
     }
     assert!(
         checkout(&format!("{CHECKOUT}[[arm]]\nname = 'third'"))
@@ -317,11 +306,10 @@ proptest! {
     #[test]
     fn a_name_is_plain_or_begins_with_a_letter(name in "[aZ7._é :-]{0,4}|[aZ]{62,65}") {
         let has_only = |letters: &str| (1..=63).contains(&name.len()) && name.chars().all(|one| letters.contains(one));
-        let is_new = !has_only("a7-") && has_only("aZ7._-") && name.starts_with(['a', 'Z']);
+        let begins_with_letter = !has_only("a7-") && has_only("aZ7._-") && name.starts_with(['a', 'Z']);
         for entry in [flag(&name, "1"), format!("[[action]]\nname = '{name}'")] {
             let outcome = read(&format!("version = 2\n{entry}"));
-            prop_assert_eq!(outcome.value.is_some(), has_only("a7-") || is_new);
-            prop_assert_eq!(outcome.need.is_some_and(|need| need.level > FLAGS_LEVEL), is_new);
+            prop_assert_eq!(outcome.value.is_some(), has_only("a7-") || begins_with_letter);
         }
     }
 

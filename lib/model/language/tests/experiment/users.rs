@@ -4,7 +4,7 @@ use proptest::{prelude::*, test_runner::RngSeed};
 use weir_language::{Outcome, experiment::check};
 use weir_model::{
     cookie::{canonical, decoded},
-    experiment::{End, Experiment, LEVEL, ListedUsers, Listing, Phase, USERS_LEVEL, user_identity},
+    experiment::{End, Experiment, ListedUsers, Listing, Phase, user_identity},
 };
 
 use super::{
@@ -99,12 +99,7 @@ fn a_listed_source_is_an_address_or_a_network_of_ipv6() {
 #[test]
 fn a_layer_lists_a_user_once_until_that_experiment_ends() {
     let mut records = Vec::new();
-    assert_eq!(
-        start(&mut records, by_cookie("a", "'a|b'"), false)
-            .unwrap()
-            .level(),
-        USERS_LEVEL
-    );
+    start(&mut records, by_cookie("a", "'a|b'"), false).unwrap();
     let second = by_cookie("b", "'a%7Cb'");
     assert!(
         start(&mut records, second.clone(), false)
@@ -112,7 +107,6 @@ fn a_layer_lists_a_user_once_until_that_experiment_ends() {
             .contains("a already lists the user")
     );
     records[0].phase = Phase::Ended(End::Operator);
-    assert_eq!(records[0].level(), LEVEL);
     start(&mut records, second, false).unwrap();
 }
 
@@ -123,7 +117,7 @@ fn all_experiments_of_a_layer_read_the_cookie_alike() {
         decodes_cookie: false,
         ..by_cookie("older", "[]")
     };
-    assert_eq!(start(&mut records, older, false).unwrap().level(), LEVEL);
+    start(&mut records, older, false).unwrap();
     let outside = Experiment {
         layer: None,
         ..by_cookie("outside", "[]")

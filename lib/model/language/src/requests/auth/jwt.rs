@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use weir_model::requests::{Endpoint, Jwt, Scheme, Tenants, Version};
 
-use super::{APPLICATIONS_LEVEL, is_enabled, newer_key};
+use super::is_enabled;
 use crate::{
     Diagnostic, Table, Value,
     requests::{
@@ -26,7 +26,7 @@ pub(super) fn read(
         second.key_error(Diagnostic::new("\"jwks\" is already set in \"jwt\""));
     }
     let jwks = inner_jwks.or(jwks);
-    let tenants = newer_key(&mut table, "tenants");
+    let tenants = table.optional("tenants");
     let issuers = table
         .required("issuer", "\"https://id.example.net\"")
         .and_then(|value| {
@@ -50,8 +50,7 @@ pub(super) fn read(
                 .suggest("a token for another service would be accepted without it"),
         );
     }
-    let [audience_claim, ca_file] =
-        ["audience_claim", "ca_file"].map(|key| newer_key(&mut table, key));
+    let [audience_claim, ca_file] = ["audience_claim", "ca_file"].map(|key| table.optional(key));
     table.misplaced(&["customer", "plan", "scopes"].map(|key| (key, "[[auth]]")));
     table.finish();
     let scope_claims = scopes.as_ref().and_then(texts);
@@ -103,7 +102,6 @@ fn texts(value: &Value<'_>) -> Option<Vec<String>> {
     if !value.is_list() {
         return Some(Vec::from([text(value)?]));
     }
-    value.needs(APPLICATIONS_LEVEL, &format!("a list in `{}`", value.key()));
     value.not_empty("name at least one")?.each(MAX_LIST, text)
 }
 
@@ -172,7 +170,6 @@ fn read_jwks(value: &Value<'_>, allows_plain_http: bool) -> Option<String> {
         if path.contains("://") {
             return key_url(text, allows_plain_http);
         }
-        value.needs(APPLICATIONS_LEVEL, "a file in `jwks`");
         absolute_path(path).map_err(|error| {
             error.suggest("write it like \"/etc/weir/keys.json\", or write a URL with https://")
         })

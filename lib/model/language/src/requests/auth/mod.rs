@@ -5,8 +5,8 @@ mod places;
 
 use weir_model::requests::{Auth, Credential, Route, Version};
 
-use super::{language::APPLICATIONS_LEVEL, names::Entry};
-use crate::{Diagnostic, Table, Value};
+use super::names::Entry;
+use crate::{Diagnostic, Table};
 
 pub(super) fn read(Entry { name, mut table }: Entry<'_>, version: Version) -> Option<Auth> {
     if version.defaults().refuses_misleading_text && name.as_deref() == Some(Route::ANONYMOUS) {
@@ -17,7 +17,7 @@ pub(super) fn read(Entry { name, mut table }: Entry<'_>, version: Version) -> Op
     }
     let [jwt, api_keys] = ["jwt", "api_keys"].map(|key| table.optional(key));
     let [customer, plan, jwks] = ["customer", "plan", "jwks"].map(|key| table.optional(key));
-    let for_jwt = [customer, plan, newer_key(&mut table, "scopes"), jwks];
+    let for_jwt = [customer, plan, table.optional("scopes"), jwks];
     let found = match (jwt, api_keys) {
         (Some(jwt), None) => jwt.table().and_then(|mut table| {
             let places = places::of_tokens(&mut table);
@@ -61,14 +61,9 @@ pub(super) fn read(Entry { name, mut table }: Entry<'_>, version: Version) -> Op
     })
 }
 
-/// Returns the value of an optional key that hosts below [`APPLICATIONS_LEVEL`] cannot read.
-fn newer_key<'d>(table: &mut Table<'d>, key: &'static str) -> Option<Value<'d>> {
-    let value = table.optional(key)?;
-    value.needs(APPLICATIONS_LEVEL, &format!("`{key}`"));
-    Some(value)
-}
-
-/// Returns true if such a key is `true`.
+/// Returns true if an optional key is `true`.
 fn is_enabled(table: &mut Table<'_>, key: &'static str) -> bool {
-    newer_key(table, key).is_some_and(|value| value.boolean() == Some(true))
+    table
+        .optional(key)
+        .is_some_and(|value| value.boolean() == Some(true))
 }

@@ -2,7 +2,7 @@
 
 use weir_model::requests::Place;
 
-use super::{is_enabled, newer_key};
+use super::is_enabled;
 use crate::{
     Diagnostic, Table,
     requests::{headers, web},
@@ -12,10 +12,16 @@ use crate::{
 /// last, since browsers also send stale ones.
 pub(super) fn of_tokens(table: &mut Table<'_>) -> Vec<Place> {
     let places = [
-        newer_key(table, "header").and_then(|value| value.parsed(header)),
+        table
+            .optional("header")
+            .and_then(|value| value.parsed(header)),
         Some(Place::Bearer),
-        newer_key(table, "query").and_then(|value| value.parsed(query)),
-        newer_key(table, "cookie").and_then(|value| value.parsed(cookie)),
+        table
+            .optional("query")
+            .and_then(|value| value.parsed(query)),
+        table
+            .optional("cookie")
+            .and_then(|value| value.parsed(cookie)),
     ];
     places.into_iter().flatten().collect()
 }
@@ -26,7 +32,9 @@ pub(super) fn of_api_keys(mut table: Table<'_>) -> Vec<Place> {
             Some(value) => value.parsed(header),
             None => Some(Place::Header("x-api-key".to_string())),
         },
-        newer_key(&mut table, "query").and_then(|value| value.parsed(query)),
+        table
+            .optional("query")
+            .and_then(|value| value.parsed(query)),
         is_enabled(&mut table, "basic").then_some(Place::Basic),
     ];
     table.finish();

@@ -6,7 +6,7 @@ use super::{Keys, LimitText, conditions::REMOVE_KEY};
 use crate::{
     Diagnostic, Value,
     requests::{
-        language::{BLOCKS_LEVEL, MAX_LIST, MAX_LONG_LIST},
+        language::{MAX_LIST, MAX_LONG_LIST},
         web,
     },
 };
@@ -23,7 +23,6 @@ pub(super) fn field_name(text: &str) -> Result<String, Diagnostic> {
 
 /// Reads `body` in `only` or `except`.
 pub(super) fn conditions(value: &Value<'_>) -> Option<Vec<(String, Vec<String>)>> {
-    value.needs(BLOCKS_LEVEL, "`body` in `only` or `except`");
     if value.is_list() || value.is_string() || value.entries(MAX_LIST)?.is_empty() {
         value.error(
             Diagnostic::new("\"body\" is a table with values for at least one field")

@@ -9,7 +9,7 @@ use crate::{
     Diagnostic, Severity, Value,
     requests::{
         headers,
-        language::{BLOCKS_LEVEL, MAX_LIST, MAX_LONG_LIST, MAX_ROUTES},
+        language::{MAX_LIST, MAX_LONG_LIST, MAX_ROUTES},
         names::Names,
         route, web,
     },
@@ -121,7 +121,6 @@ fn searched_text(value: &Value<'_>) -> Option<String> {
 /// Points out a header that reaches the limits only if the gate files list it.
 pub(super) fn note_trusted_header(name: &str, place: &Value<'_>) {
     if name.starts_with(headers::FORWARDED_PREFIX) {
-        place.needs(BLOCKS_LEVEL, &format!("`{name}` in a limit"));
         place.remark(
             Severity::Note,
             Diagnostic::new(format!(

@@ -10,10 +10,7 @@ use weir_model::{
 use super::LimitText;
 use crate::{
     Diagnostic, Value, closest, quantity,
-    requests::{
-        language::{MAX_LONG_LIST, MINIMUMS_LEVEL},
-        web,
-    },
+    requests::{language::MAX_LONG_LIST, web},
 };
 
 /// Maximum number of warnings about plans, each of which searches all names. Further ones are left out.
@@ -23,7 +20,6 @@ pub(super) fn read(
     value: &Value<'_>,
     read_per: impl Fn(&Value<'_>) -> Option<Vec<Per>>,
 ) -> Option<Minimum> {
-    value.needs(MINIMUMS_LEVEL, "`minimum`");
     if value.is_number() || value.is_string() || value.is_list() {
         value.error(
             Diagnostic::new("\"minimum\" names its holders and their part")

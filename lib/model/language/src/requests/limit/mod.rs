@@ -25,7 +25,7 @@ use super::{
     amount::{self, Counted, Rate},
     cost,
     foreign::absent_feature,
-    language::{BLOCKS_LEVEL, CONDITIONS_LEVEL, MAX_LONG_LIST, RESETS_LEVEL, Scope},
+    language::{MAX_LONG_LIST, Scope},
     names::{Entry, Names},
     surprises::REQUESTS_OF_A_PAGE,
     web,
@@ -69,7 +69,7 @@ pub(super) fn read<'d>(
     let cost = keys.cost();
     let read_per = |value: &Value<'_>| {
         let own = all_actions.at(actions.as_ref()?)?;
-        per::parts(value, keys.has_routes(), |text| match own[..] {
+        per::parts(value, |text| match own[..] {
             [] => per::part(text, version).map_err(|error| all_actions.advise_on(text, error)),
             _ => per::part_of_calls(text, &own, keys.has_routes(), version),
         })
@@ -213,26 +213,21 @@ impl<'d> Keys<'d> {
     fn take(table: &mut Table<'d>, version: Version) -> Self {
         let [routes, actions] = ["routes", "actions"].map(|key| table.optional(key));
         let kinds = ["rate", "quota", "concurrent"].map(|key| table.optional(key));
-        let mut since = |level, key| {
-            table
-                .optional(key)
-                .inspect(|value| value.needs(level, &format!("`{key}`")))
-        };
         Self {
             version,
             routes,
             actions,
-            prefix: since(CONDITIONS_LEVEL, "prefix"),
-            only: since(CONDITIONS_LEVEL, "only"),
-            except: since(CONDITIONS_LEVEL, "except"),
-            count: since(CONDITIONS_LEVEL, "count"),
-            mode: since(CONDITIONS_LEVEL, "mode"),
-            refusal: since(CONDITIONS_LEVEL, "refusal"),
-            block_for: since(BLOCKS_LEVEL, "block_for"),
-            advertise: since(BLOCKS_LEVEL, "advertise"),
-            compressed_prompt: since(BLOCKS_LEVEL, "compressed_prompt"),
-            reset: since(RESETS_LEVEL, "reset"),
-            time_zone: since(RESETS_LEVEL, "time_zone"),
+            prefix: table.optional("prefix"),
+            only: table.optional("only"),
+            except: table.optional("except"),
+            count: table.optional("count"),
+            mode: table.optional("mode"),
+            refusal: table.optional("refusal"),
+            block_for: table.optional("block_for"),
+            advertise: table.optional("advertise"),
+            compressed_prompt: table.optional("compressed_prompt"),
+            reset: table.optional("reset"),
+            time_zone: table.optional("time_zone"),
             per: table.optional("per"),
             kinds: kinds.into_iter().flatten().collect(),
             burst: table.optional("burst"),

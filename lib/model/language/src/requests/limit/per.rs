@@ -10,11 +10,7 @@ use super::{
 };
 use crate::{
     Diagnostic, Value,
-    requests::{
-        action,
-        language::{BLOCKS_LEVEL, CONDITIONS_LEVEL, MAX_LIST, MINIMUMS_LEVEL},
-        web,
-    },
+    requests::{action, language::MAX_LIST, web},
     suggest::closest,
 };
 
@@ -32,20 +28,12 @@ const NGINX_VARIABLES: [(&str, &str); 3] = [
 
 pub(super) fn parts(
     value: &Value<'_>,
-    has_routes: bool,
     parse: impl Fn(&str) -> Result<Per, Diagnostic>,
 ) -> Option<Vec<Per>> {
     value.each(MAX_LIST, |element| {
         let part = element.parsed(&parse)?;
         if let Per::Header(name) = &part {
             note_trusted_header(name, element);
-        }
-        if matches!(part, Per::Body(_)) {
-            element.needs(BLOCKS_LEVEL, &format!("`{part}` in `per`"));
-        } else if part.is_chosen_by_client() {
-            element.needs(CONDITIONS_LEVEL, &format!("`{part}` in `per`"));
-        } else if part == Per::Plan || part == Per::User && has_routes {
-            element.needs(MINIMUMS_LEVEL, &format!("`{part}` in `per`"));
         }
         Some(part)
     })

@@ -165,13 +165,6 @@ impl<'r> Catalog<'r> {
         }
     }
 
-    /// Returns true if an override selects the limits' own numbers.
-    #[must_use]
-    pub fn selects_own_numbers(&self, stored: &Override) -> bool {
-        matches!(&stored.setting, Setting::Plan(plan) if **plan == *Setting::DEFAULT_PLAN)
-            && !self.plans.contains(Setting::DEFAULT_PLAN)
-    }
-
     pub(super) fn has_plan(&self, plan: &str) -> bool {
         plan == Setting::DEFAULT_PLAN || self.plans.contains(plan)
     }

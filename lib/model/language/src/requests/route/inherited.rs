@@ -15,7 +15,7 @@ use crate::{
         amount,
         flag::Flags,
         headers,
-        language::{APPLICATIONS_LEVEL, CONDITIONS_LEVEL, MAX_LIST, MAX_LONG_LIST},
+        language::{MAX_LIST, MAX_LONG_LIST},
         names::Names,
         pages, web,
     },
@@ -60,7 +60,6 @@ impl Access {
             {
                 return auths.find(name).map(Some);
             }
-            name.needs(APPLICATIONS_LEVEL, "`anonymous` in `auth`");
             Some(None)
         })?;
         if elements.iter().rev().skip(1).any(Option::is_none) {
@@ -90,7 +89,6 @@ impl Inherited {
         let from = table.optional_as("from", |value| networks(&value));
         let auth = table.optional_as("auth", |value| Access::read(&value, auths));
         let ignores_case = table.optional_as("case", |value| {
-            value.needs(APPLICATIONS_LEVEL, "`case`");
             value.one_of(&[("exact", false), ("any", true)])
         });
         let scopes = table.optional_as("scopes", |value| {
@@ -169,16 +167,11 @@ fn scope(text: &str) -> Result<String, Diagnostic> {
 
 fn hosts(value: &Value<'_>) -> Option<Vec<String>> {
     let value = value.not_empty("remove \"host\" to serve every host")?;
-    let hosts = value.each(MAX_LIST, |host| host.parsed(web::host))?;
-    if hosts.iter().any(|host| host.starts_with('*')) {
-        value.needs(CONDITIONS_LEVEL, "`*.` in `host`");
-    }
-    Some(hosts)
+    value.each(MAX_LIST, |host| host.parsed(web::host))
 }
 
 /// Reads `from`. An empty list is an error, so that a template without addresses opens no route.
 fn networks(value: &Value<'_>) -> Option<Vec<Prefix>> {
-    value.needs(CONDITIONS_LEVEL, "`from`");
     if value.is_string() && value.string()?.trim().eq_ignore_ascii_case("any") {
         return Some(Vec::new());
     }
@@ -193,7 +186,6 @@ fn networks(value: &Value<'_>) -> Option<Vec<Prefix>> {
 }
 
 fn upgrades(value: &Value<'_>) -> Option<Vec<String>> {
-    value.needs(CONDITIONS_LEVEL, "`upgrades`");
     let mut protocols = value.each(MAX_LIST, |name| name.parsed(protocol))?;
     protocols.retain(|protocol| protocol != "websocket");
     Some(protocols)

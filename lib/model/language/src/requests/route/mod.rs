@@ -14,7 +14,7 @@ use self::inherited::{Access, Inherited};
 use super::{
     flag::Flags,
     foreign,
-    language::{CONDITIONS_LEVEL, MAX_LIST},
+    language::MAX_LIST,
     names::{Entry, Names},
     web,
 };
@@ -66,10 +66,7 @@ impl<'r> RouteReader<'r> {
     pub(super) fn read<'d>(&self, Entry { name, mut table }: Entry<'d>) -> Option<RouteText<'d>> {
         let path_value = table.required("path", "\"/\"");
         let path = path_value.as_ref().and_then(|value| self.path(value));
-        let is_exact = table.optional_as("exact", |value| {
-            value.needs(CONDITIONS_LEVEL, "`exact`");
-            value.boolean()
-        });
+        let is_exact = table.optional_as("exact", |value| value.boolean());
         let methods = table.optional_as("methods", |value| methods(&value));
         let handler = self.handler(&mut table);
         let cost_value = table.optional("cost");
@@ -140,14 +137,10 @@ impl<'r> RouteReader<'r> {
     fn path(&self, value: &Value<'_>) -> Option<String> {
         let path = value.parsed(web::path)?;
         foreign::report(value, self.version, foreign::in_path);
-        if path.contains('{') {
-            value.needs(CONDITIONS_LEVEL, "a variable in `path`");
-        }
         Some(path)
     }
 
     fn add_prefix(&self, value: &Value<'_>) -> Option<String> {
-        value.needs(CONDITIONS_LEVEL, "`add_prefix`");
         let prefix = self.path(value)?;
         if prefix.contains('{') {
             value.error(

@@ -6,7 +6,6 @@ use crate::{
     Diagnostic, Value,
     requests::{
         headers::{DEFAULT_CONTENT_TYPE, media_type},
-        language::CONDITIONS_LEVEL,
         web,
     },
 };
@@ -19,7 +18,6 @@ const WITH_OPTIONAL_LOCATION: [u16; 3] = [201, 202, 300];
 const WITHOUT_BODY: [u16; 3] = [204, 205, 304];
 
 pub(super) fn read(value: &Value<'_>) -> Option<FixedResponse> {
-    value.needs(CONDITIONS_LEVEL, "`respond`");
     let mut table = value.table()?;
     let location = table.optional_as("location", |value| value.parsed(location));
     let example = if location == Some(None) { "200" } else { "302" };

@@ -6,10 +6,7 @@ use weir_model::requests::{ListedEndpoint, Location, Scheme, Version};
 
 use crate::{
     Diagnostic, Value,
-    requests::{
-        language::{APPLICATIONS_LEVEL, MAX_LONG_LIST},
-        web,
-    },
+    requests::{language::MAX_LONG_LIST, web},
 };
 
 /// Longest path of a Unix socket: `sun_path` without the terminating zero.
@@ -66,7 +63,6 @@ fn element(value: &Value<'_>) -> Option<ListedEndpoint> {
         );
         return None;
     }
-    value.needs(APPLICATIONS_LEVEL, "an endpoint with `url` and `weight`");
     let mut table = value.table()?;
     let location = table.required("url", "\"http://192.0.2.7:8080\"");
     let weight = table.optional_as("weight", |value| {
@@ -80,14 +76,10 @@ fn element(value: &Value<'_>) -> Option<ListedEndpoint> {
 }
 
 fn url(value: &Value<'_>) -> Option<Location> {
-    let location = value.parsed(|text| {
+    value.parsed(|text| {
         let text = web::bounded(text)?;
         location(text).map_err(|error| advice(text).unwrap_or(error))
-    })?;
-    if matches!(location, Location::Socket(_)) {
-        value.needs(APPLICATIONS_LEVEL, "an endpoint with `unix:`");
-    }
-    Some(location)
+    })
 }
 
 /// Parses a URL without a path, `unix:/PATH` or `unix:///PATH`.

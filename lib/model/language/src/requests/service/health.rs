@@ -3,10 +3,7 @@
 use weir_model::requests::{HealthCheck, ListedEndpoint, Probe, Scheme, Version};
 
 use super::{has_scheme, name_or_empty};
-use crate::{
-    Diagnostic, Value,
-    requests::{language::APPLICATIONS_LEVEL, web},
-};
+use crate::{Diagnostic, Value, requests::web};
 
 /// Reads a path or a table. `listed` is empty if the endpoints are not known.
 pub(super) fn read(
@@ -24,7 +21,6 @@ pub(super) fn read(
         }
         return Some(HealthCheck { probe, host: None });
     }
-    value.needs(APPLICATIONS_LEVEL, "`health` as a table");
     let mut table = value.table()?;
     let probe = match (table.optional("path"), table.optional("grpc")) {
         (Some(value), None) => path(&value),

@@ -10,13 +10,7 @@ use weir_model::requests::{
     ListedEndpoint, Location, Scheme, Service, ServiceTls, Slots, Source, Sticky, Version,
 };
 
-use super::{
-    amount,
-    foreign::absent_feature,
-    language::{APPLICATIONS_LEVEL, BLOCKS_LEVEL, Scope},
-    names::Entry,
-    web,
-};
+use super::{amount, foreign::absent_feature, language::Scope, names::Entry, web};
 use crate::{Diagnostic, Table, Value};
 
 /// Maximum value of `idle`.
@@ -41,14 +35,10 @@ pub(super) fn read(
         Some(Source::Endpoints(listed)) => &listed[..],
         _ => &[],
     };
-    let sticky = table.optional_as("sticky", |value| {
-        value.needs(APPLICATIONS_LEVEL, "`sticky`");
-        value.parsed(sticky)
-    });
+    let sticky = table.optional_as("sticky", |value| value.parsed(sticky));
     let tls = table.optional_as("tls", |value| tls(&value, listed));
     let health = table.optional_as("health", |value| health::read(&value, listed, version));
     let idle = table.optional_as("idle", |value| {
-        value.needs(APPLICATIONS_LEVEL, "`idle`");
         amount::duration(&value, Duration::ZERO..=LONGEST_IDLE)
     });
     let throttle = table.optional_as("throttle", |value| {
@@ -80,7 +70,6 @@ pub(super) fn read(
 }
 
 fn slots(value: &Value<'_>, is_throttled: bool) -> Option<Slots> {
-    value.needs(BLOCKS_LEVEL, "`slots`");
     if is_throttled {
         value.key_error(
             Diagnostic::new("a service has either `slots` or `throttle = \"adaptive\"`")
@@ -145,7 +134,6 @@ fn sticky(text: &str) -> Result<Sticky, Diagnostic> {
 
 /// Reads `tls`. `listed` is empty if the endpoints are not known.
 fn tls(value: &Value<'_>, listed: &[ListedEndpoint]) -> Option<ServiceTls> {
-    value.needs(APPLICATIONS_LEVEL, "`tls`");
     if !listed.is_empty() && !has_scheme(listed, Scheme::Https) {
         value.key_error(
             Diagnostic::new("\"tls\" does not turn TLS on, and no endpoint uses it")

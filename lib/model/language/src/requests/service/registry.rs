@@ -5,10 +5,7 @@ use weir_model::requests::{Registry, RegistryFormat, Scheme};
 use super::name_or_empty;
 use crate::{
     Diagnostic, Table, Value, network,
-    requests::{
-        language::{APPLICATIONS_LEVEL, MAX_LONG_LIST},
-        web,
-    },
+    requests::{language::MAX_LONG_LIST, web},
 };
 
 pub(super) fn read(mut table: Table<'_>) -> Option<Registry> {
@@ -45,7 +42,6 @@ pub(super) fn read(mut table: Table<'_>) -> Option<Registry> {
 /// Reads `version` or `group`.
 fn selector(value: &Value<'_>, format: RegistryFormat) -> Option<String> {
     let key = value.key();
-    value.needs(APPLICATIONS_LEVEL, &format!("`registry.{key}`"));
     value.parsed(|text| {
         if format != RegistryFormat::Dubbo {
             return Err(Diagnostic::new(format!(
