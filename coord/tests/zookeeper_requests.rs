@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use tokio::sync::watch;
-use weir_coord::zookeeper::{HISTORY_MAX, PolicyError, Publication, RequestsStore, StoredRequests};
+use weir_coord::zookeeper::{HISTORY_MAX, PolicyError, Publication, Store, StoredRequests};
 use weir_model::PolicyVersion;
 
 use crate::support::{candidates, observer, server, until};
 
 /// Starts the mirror of a host that has saved a version, and returns its copy.
 fn mirror(
-    store: &RequestsStore,
+    store: &Store,
     version: u64,
     stored_at_ms: i64,
 ) -> watch::Receiver<Option<Arc<StoredRequests>>> {
@@ -22,7 +22,8 @@ fn mirror(
     let (store, (sender, copy)) = (store.clone(), watch::channel(Some(Arc::new(saved))));
     tokio::spawn(async move {
         store
-            .mirror_document(&sender, &watch::Sender::new(None))
+            .requests()
+            .mirror(&sender, &watch::Sender::new(None))
             .await
     });
     copy
@@ -32,34 +33,41 @@ fn mirror(
 async fn one_of_two_concurrent_changes_wins_and_old_versions_are_deleted() {
     let server = server();
     let nodes = candidates(&server, 2).await;
-    let [one, two] = [0, 1].map(|index| nodes[index].zookeeper.requests());
+    let [one, two] = [0, 1].map(|index| nodes[index].zookeeper.store());
     let last = HISTORY_MAX as u64 + 3;
     for before in (0..last).map(PolicyVersion) {
         let [first, second] = ["one", "two"].map(|text| Publication::new(text, before));
-        let (winner, error) = match tokio::join!(one.publish(&first), two.publish(&second)) {
+        let (winner, error) = match tokio::join!(
+            one.requests().publish(&first),
+            two.requests().publish(&second)
+        ) {
             (Ok(_), Err(error)) => ("one", error),
             (Err(error), Ok(_)) => ("two", error),
             both => panic!("{both:?}"),
         };
         let (expected, current) = (before, before.next());
         assert_eq!(error, PolicyError::Conflict { expected, current });
-        assert_eq!(one.document(current).await.unwrap().text, winner);
+        assert_eq!(one.requests().document(current).await.unwrap().text, winner);
     }
     let stored = observer(&server).await.list_children("/requests").await;
     assert_eq!(stored.unwrap().len(), HISTORY_MAX);
-    assert_eq!(two.history().await.unwrap()[0].version, PolicyVersion(last));
+    assert_eq!(
+        two.requests().history().await.unwrap()[0].version,
+        PolicyVersion(last)
+    );
 }
 
 #[tokio::test]
 async fn a_lost_document_is_stored_again_unless_another_was_applied_since() {
     let server = server();
     let nodes = candidates(&server, 1).await;
-    let store = nodes[0].zookeeper.requests();
+    let store = nodes[0].zookeeper.store();
     let first = store
+        .requests()
         .publish(&Publication::new("in ZooKeeper", PolicyVersion(0)))
         .await
         .unwrap();
-    let now_ms = store.document(first).await.unwrap().stored_at_ms;
+    let now_ms = store.requests().document(first).await.unwrap().stored_at_ms;
 
     let outdated = mirror(&store, 9, now_ms - 1);
     let has = |version| {
@@ -76,7 +84,12 @@ async fn a_lost_document_is_stored_again_unless_another_was_applied_since() {
     })
     .await;
     assert_eq!(
-        store.document(PolicyVersion(7)).await.unwrap().text,
+        store
+            .requests()
+            .document(PolicyVersion(7))
+            .await
+            .unwrap()
+            .text,
         "saved"
     );
 }

@@ -31,7 +31,7 @@ fn lift(origin: &str) -> Vec<Change<Ban>> {
 }
 
 fn table(node: &Node, saved: Snapshot<Ban>) -> Table<Ban> {
-    Table::start(node.zookeeper.requests(), saved)
+    Table::start(node.zookeeper.store(), saved)
 }
 
 fn copy(table: &Table<Ban>) -> Snapshot<Ban> {

@@ -1,6 +1,6 @@
 //! The room that hosts have for packet limits: `[xdp] limit_slots`.
 
-use weir_coord::zookeeper::{PolicyError, RequestsStore};
+use weir_coord::zookeeper::{PolicyError, Store};
 use weir_coord_core::record::{LiveRecord, MemberRecord};
 use weir_model::names::join_names;
 
@@ -33,8 +33,8 @@ impl HostSlots {
     }
 
     /// Reads the slots of the running members from ZooKeeper.
-    pub(crate) async fn read(store: &RequestsStore) -> Result<Self, PolicyError> {
-        let (live, members) = store.hosts().await?;
+    pub(crate) async fn read(store: &Store) -> Result<Self, PolicyError> {
+        let (live, members) = store.registrations().hosts().await?;
         let live = live.iter().map(|host| &host.daemon);
         Ok(Self::of_members(live, &members))
     }

@@ -17,6 +17,7 @@ use zookeeper_client::{Client, CreateMode, Error, MultiWriter};
 
 use super::{
     active_policy::ActivePolicy,
+    backup::Backups,
     context::Session,
     event::{Event, Refusal},
     link::{RETRY_PAUSE, parse},
@@ -24,8 +25,8 @@ use super::{
     outcome::is_definite_no,
     path,
     policy::{PolicyError, json, unread},
-    requests::{RequestsStore, if_present},
     retries::Retries,
+    store::{Store, if_present},
     sweep::delete_tree,
 };
 
@@ -318,7 +319,7 @@ async fn displace(
     }
 }
 
-impl RequestsStore {
+impl Store {
     /// Returns the identity of the fleet in ZooKeeper, if it has one.
     ///
     /// # Errors
@@ -329,13 +330,15 @@ impl RequestsStore {
         let stored = self.access().read_latest(read).await.map_err(unread)?;
         Ok(stored.and_then(|(record, _)| Some(record?.id)))
     }
+}
 
+impl Backups<'_> {
     /// Gives a fleet without files and keys the identity in a backup, so that the hosts of the earlier fleet can return.
     ///
     /// # Errors
     ///
     /// [`PolicyError`]. A retry is safe.
-    pub async fn restore_identity(&self, backup: &[Znode]) -> Result<(), PolicyError> {
+    pub async fn restore_identity(self, backup: &[Znode]) -> Result<(), PolicyError> {
         let saved = backup.iter().find(|znode| znode.path == path::IDENTITY);
         let Some(IdentityRecord { id, .. }) = saved.and_then(|znode| parse(&znode.data).ok())
         else {
@@ -360,14 +363,20 @@ impl RequestsStore {
             };
             write(
                 &client,
-                self.acls(),
+                self.store.acls(),
                 record,
                 stored.map(|(_, version)| version),
             )
             .await
             .map(|()| true)
         };
-        if self.access().read_latest(adopt).await.map_err(unread)? {
+        if self
+            .store
+            .access()
+            .read_latest(adopt)
+            .await
+            .map_err(unread)?
+        {
             // All nodes register again.
             sleep(DISPLACEMENT_NOTICE).await;
         }

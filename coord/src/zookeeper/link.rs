@@ -10,7 +10,7 @@ use tokio::{
 };
 use zookeeper_client::{Client, Error, MultiWriteResult, MultiWriter, Stat};
 
-use super::{outcome::Failure, outcome::is_definite_no, path, requests::if_present};
+use super::{outcome::Failure, outcome::is_definite_no, path, store::if_present};
 
 /// The pause before a failed read is repeated.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(100);

@@ -21,9 +21,9 @@ use super::{
     leader_term::note_version,
     link::{parse, read_all},
     path,
-    requests::if_present,
     retries::Retries,
     saved_trial::SavedTrial,
+    store::if_present,
 };
 
 /// Reports the content of `term`, without which this host cannot lead, and that of `roster`.

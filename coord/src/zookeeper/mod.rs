@@ -52,7 +52,6 @@ pub(crate) mod queue;
 mod recursive_watch;
 mod registration;
 mod relay;
-mod requests;
 mod restore;
 mod retries;
 mod roster;
@@ -61,6 +60,7 @@ mod saved_trial;
 mod session;
 mod settings;
 mod stamping;
+mod store;
 mod sweep;
 pub mod table;
 
@@ -90,14 +90,15 @@ pub use origin::{AUTHOR_BYTES_MAX, Author, AuthorError, Origin};
 pub use path::IDENTITY as IDENTITY_PATH;
 pub use plain_session::PlainSession;
 pub use policy::{HISTORY_MAX, NO_LIMITS, PolicyEntry, PolicyError, Publication, RECORD_BYTES_MAX};
-pub use requests::{
-    DocumentKind, DocumentState, Edition, Experiments, InForce, KeySet, Mark, Registration,
-    RequestsState, RequestsStore, Revision, StoredRequests, StoredWorld, WorldStore,
-};
 pub use roster::RosterError;
 pub use safeguards::Safeguards;
 pub use saved_trial::SavedTrial;
 pub use settings::{FLEET_NAME_MAX, SESSION_TIMEOUT_DEFAULT, Settings, SettingsError};
+pub use store::{
+    DocumentKind, DocumentState, Documents, Edition, Experiments, InForce, KeySet, Keys, Mark,
+    Registration, Registrations, RequestsRevisions, RequestsState, Revision, Store,
+    StoredExperiments, StoredRequests, StoredWorld, WorldStore,
+};
 
 pub(crate) use acls::have_same_entries;
 pub(crate) use link::{RETRY_PAUSE, SharedSession, read_all};
@@ -161,7 +162,7 @@ pub fn spawn_at_home(
         link: link_seen.clone(),
         document_cache: document_cache.clone(),
         stamping: Stamping::default(),
-        copies: requests::Copies::default(),
+        copies: store::Copies::default(),
         auditor: Auditor::start(settings.safeguards(), SharedSession(link_seen.clone())),
         node,
         acls,
@@ -248,7 +249,7 @@ pub struct ZooKeeperHandle {
     link: watch::Receiver<Link>,
     document_cache: DocumentCache,
     stamping: Stamping,
-    copies: requests::Copies,
+    copies: store::Copies,
     auditor: Auditor,
     node: NodeId,
     acls: Acls<'static>,
@@ -473,11 +474,11 @@ impl ZooKeeperHandle {
         self.auditor.audit(client.filter(|_| is_up)).await
     }
 
-    /// Returns the store of the `requests` document and of API keys. It does not keep the shell running.
+    /// Returns the access to the data that needs no leader. It does not keep the shell running.
     #[must_use]
-    pub fn requests(&self) -> RequestsStore {
+    pub fn store(&self) -> Store {
         let leader_term = self.leader_term.clone();
-        RequestsStore::new(
+        Store::new(
             self.node,
             self.link.clone(),
             self.acls,

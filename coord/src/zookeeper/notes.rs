@@ -15,7 +15,7 @@ use weir_model::{FleetId, NodeId};
 use zookeeper_client::{Acls, Client, CreateMode, Error};
 
 use super::{
-    ZooKeeperHandle, context::Session, event::Event, link::RETRY_PAUSE, path, requests::if_present,
+    ZooKeeperHandle, context::Session, event::Event, link::RETRY_PAUSE, path, store::if_present,
 };
 
 /// The content of `notes`.

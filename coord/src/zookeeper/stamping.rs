@@ -14,7 +14,7 @@ use super::{
     lock::Guard,
     origin::{Author, Origin},
     policy::{Policies, PolicyCommand, PolicyError, Publication, current},
-    requests::WorldStore,
+    store::WorldStore,
 };
 
 /// The author of versions that change only the portion.

@@ -11,7 +11,7 @@ use super::{
     lock_znodes::DONE_JOBS,
     notes::{Note, Notes},
     path,
-    requests::if_present,
+    store::if_present,
 };
 
 /// The pause between two sweeps.

@@ -27,7 +27,7 @@ pub(super) use history::History;
 pub(super) use replica::RECOVERED;
 pub(super) use rows::{shard_index, shard_path};
 
-use super::{PolicyError, RequestsStore};
+use super::{PolicyError, Store};
 use replica::{Replica, SHARDS_PER_ROUND};
 use write::{Call, MAX_WAITING_CALLS};
 
@@ -43,7 +43,7 @@ pub struct Table<R: Row> {
 impl<R: Row> Table<R> {
     /// Follows the table, beginning with the copy from this host's disk.
     #[must_use]
-    pub fn start(store: RequestsStore, saved: Snapshot<R>) -> Self {
+    pub fn start(store: Store, saved: Snapshot<R>) -> Self {
         let (sender, copy) = watch::channel(saved);
         let replica = Arc::new(Mutex::new(Replica::new(store.clone(), sender.clone())));
         let (calls, waiting) = mpsc::channel(MAX_WAITING_CALLS);

@@ -118,6 +118,7 @@ async fn restore_once(
         return Ok(reply);
     }
     copy.store()
+        .backups()
         .restore_identity(&identity)
         .await
         .map_err(status)?;
@@ -125,7 +126,11 @@ async fn restore_once(
         world::store(copy, &record).await?;
     }
     if let Some(limits) = plan.limits() {
-        copy.store().reserve_history(limits).await.map_err(status)?;
+        copy.store()
+            .backups()
+            .reserve_history(limits)
+            .await
+            .map_err(status)?;
         let apply = v1::ApplyRequest {
             dry_run: false,
             author: author.clone(),
@@ -151,6 +156,7 @@ async fn restore_once(
     let known_keys = copy.known_keys();
     let restored = copy
         .store()
+        .backups()
         .restore(plan, &known_keys, author.and_then(author::from_proto))
         .await;
     restored.map_err(incomplete)?;
@@ -206,7 +212,11 @@ async fn plan(
 ) -> Result<Plan, Status> {
     wait_for_store(copy, bans, admin).await?;
     let known_keys = copy.known_keys();
-    let fleet = copy.store().contents(&known_keys, splits::base).await;
+    let fleet = copy
+        .store()
+        .backups()
+        .contents(&known_keys, splits::base)
+        .await;
     let fleet = fleet.map_err(status)?;
     let stored = copy.world().stored();
     let planned = in_background(move || {

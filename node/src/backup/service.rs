@@ -82,7 +82,8 @@ impl Backups for BackupsService {
         let (copy, bans) = self.permitted(&request)?;
         let turn = TURN.lock().await;
         wait_for_store(copy, bans, &self.admin).await?;
-        let mut znodes = (copy.store().back_up(&copy.known_keys()).await).map_err(status)?;
+        let mut znodes =
+            (copy.store().backups().back_up(&copy.known_keys()).await).map_err(status)?;
         znodes.extend(world::entry(copy).await?);
         info!(znodes = znodes.len(), "backup taken");
         let since_1970 = unix_time();
@@ -157,7 +158,12 @@ pub(super) async fn wait_for_store(
     let enforced = own.get_ref().policy_version;
     let deadline = Instant::now() + LIMITS_TIMEOUT;
     loop {
-        let stored = copy.store().limits_version().await.map_err(status);
+        let stored = copy
+            .store()
+            .backups()
+            .limits_version()
+            .await
+            .map_err(status);
         if stored.as_ref().is_ok_and(|stored| stored.0 >= enforced) {
             bans.store().recover().await.map_err(status)?;
             return copy.overrides().recover().await.map_err(status);

@@ -21,7 +21,7 @@ use tokio::{
     sync::{Mutex, watch},
     time::timeout,
 };
-use weir_coord::zookeeper::{RequestsStore, table::Freshness};
+use weir_coord::zookeeper::{Store, table::Freshness};
 use weir_model::prefix::Prefix;
 use weir_system::in_background;
 
@@ -30,7 +30,7 @@ pub(crate) use in_force::{BannedPrefixes, InForce};
 pub(crate) use protection::Protection;
 pub(crate) use saved::FILE;
 pub use service::BansService;
-pub(crate) use store::{Changed, Store};
+pub(crate) use store::{BanStore, Changed};
 
 use crate::{config::ManagementEntry, world::World};
 use regions::Regions;
@@ -74,7 +74,7 @@ pub struct Inherited {
 /// The bans of this host. All clones share them.
 #[derive(Clone, Debug)]
 pub struct Bans {
-    store: Store,
+    store: BanStore,
     /// `None` on a host alone.
     regions: Option<Regions>,
     /// The prefixes of `except` and `management`.
@@ -97,16 +97,12 @@ pub struct Bans {
 
 impl Bans {
     /// Reads the state directory, and follows ZooKeeper from there. Without ZooKeeper that directory is the store.
-    pub async fn start(
-        host: BanHost<'_>,
-        zookeeper: Option<RequestsStore>,
-        inherited: Inherited,
-    ) -> Self {
+    pub async fn start(host: BanHost<'_>, zookeeper: Option<Store>, inherited: Inherited) -> Self {
         let has_interfaces = inherited.held.is_some();
         let file = SavedFile::new(host.state_dir, host.fleet);
         let has_except = watch::Sender::new(inherited.except.is_some() || zookeeper.is_none());
         let held = inherited.held.unwrap_or_default();
-        let store = Store::open(file, zookeeper, held, has_except.subscribe()).await;
+        let store = BanStore::open(file, zookeeper, held, has_except.subscribe()).await;
         let regions = host.world.map(Regions::new);
         let own_protection =
             Protection::new(&inherited.except.unwrap_or_default(), host.management);
@@ -142,7 +138,7 @@ impl Bans {
         bans
     }
 
-    pub(crate) const fn store(&self) -> &Store {
+    pub(crate) const fn store(&self) -> &BanStore {
         &self.store
     }
 

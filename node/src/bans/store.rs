@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::sync::watch;
 use weir_coord::zookeeper::{
-    Ban, PolicyError, RequestsStore,
+    Ban, PolicyError, Store,
     table::{Change, ChangeError, Freshness, Outcome, Snapshot, Table},
 };
 use weir_model::{ban::covering, prefix::Prefix};
@@ -22,7 +22,7 @@ pub(crate) type Changed = Result<Outcome<Ban>, ChangeError>;
 
 /// See the [module](self).
 #[derive(Clone, Debug)]
-pub(crate) enum Store {
+pub(crate) enum BanStore {
     Fleet(Table<Ban>),
     Alone(Arc<LocalStore>),
 }
@@ -35,12 +35,12 @@ pub(crate) struct LocalStore {
     copy: watch::Sender<Snapshot<Ban>>,
 }
 
-impl Store {
+impl BanStore {
     /// Opens the store. `held` has the bans of the kernel: they stay in force until the store is known.
     /// The bans of a fleet are saved once `may_save` is true.
     pub(super) async fn open(
         file: SavedFile,
-        zookeeper: Option<RequestsStore>,
+        zookeeper: Option<Store>,
         held: Vec<(Prefix, u64)>,
         may_save: watch::Receiver<bool>,
     ) -> Self {

@@ -177,10 +177,10 @@ impl TrialWatch {
             self.unanswered_since.get_or_insert(now);
         }
         if may_have_ended && is_due && fleet.connection().is_up {
-            let store = fleet.zookeeper().requests();
+            let store = fleet.zookeeper().store();
             let (sender, answer) = oneshot::channel();
             tokio::spawn(async move {
-                if let Ok(state) = store.state_of(DocumentKind::Limits).await {
+                if let Ok(state) = store.documents().state_of(DocumentKind::Limits).await {
                     let _ = sender.send(state);
                 }
             });

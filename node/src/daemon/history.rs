@@ -194,8 +194,9 @@ async fn roll_back(
     };
     // Unreadable records must not stand in the way of a rollback; the leader's task adds arms later.
     let records = zookeeper
-        .requests()
+        .store()
         .experiments()
+        .latest()
         .await
         .unwrap_or_default()
         .records;

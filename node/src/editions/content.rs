@@ -64,7 +64,7 @@ impl Editions {
     }
 
     pub(crate) async fn document(&self, kind: DocumentKind) -> Result<Document, PolicyError> {
-        let state = self.store.state_of(kind).await?;
+        let state = self.store.documents().state_of(kind).await?;
         let found = self.version(kind, state.version).await?;
         let (text, mut origin) = found.ok_or(PolicyError::NoSuchVersion(state.version))?;
         // Later versions with the same text have changed only arms or the portion.
@@ -90,7 +90,7 @@ impl Editions {
         kind: DocumentKind,
         version: PolicyVersion,
     ) -> Result<Option<(String, Origin)>, PolicyError> {
-        match self.store.version_of(kind, version).await {
+        match self.store.documents().version_of(kind, version).await {
             Ok((text, origin)) => Ok(Some((splits::base(&text).to_owned(), origin))),
             Err(PolicyError::NoSuchVersion(_)) => Ok(None),
             Err(error) => Err(error),
@@ -99,7 +99,7 @@ impl Editions {
 
     pub(crate) async fn keys(&self) -> Result<(KeySet, Rows<ApiKey>, Mark), PolicyError> {
         let known = self.keys.borrow().clone().unwrap_or_default();
-        let set = self.store.keys(&known).await?;
+        let set = self.store.keys().latest(&known).await?;
         let (rows, mark) = hash(&self.key_rows, set.keys.clone(), set.revision().age()).await;
         Ok((set, rows, mark))
     }

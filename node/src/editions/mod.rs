@@ -12,7 +12,7 @@ use std::{future::pending, sync::Arc};
 
 use tokio::sync::{Mutex, watch};
 use weir_coord::zookeeper::{
-    DocumentKind, KeySet, RequestsStore,
+    DocumentKind, KeySet, Store,
     table::{Snapshot, Table},
 };
 use weir_model::requests::{ApiKey, Override};
@@ -83,7 +83,7 @@ impl Subject {
 #[derive(Debug)]
 pub(crate) struct Editions {
     world: World,
-    store: RequestsStore,
+    store: Store,
     keys: watch::Receiver<Option<Arc<KeySet>>>,
     overrides: Table<Override>,
     /// The identity of this process among the writers of editions.
@@ -98,7 +98,7 @@ pub(crate) struct Editions {
 impl Editions {
     pub(crate) fn new(
         world: World,
-        store: RequestsStore,
+        store: Store,
         keys: watch::Receiver<Option<Arc<KeySet>>>,
         overrides: Table<Override>,
     ) -> Self {
@@ -117,8 +117,12 @@ impl Editions {
     /// Returns notice of the changes of a subject in this fleet.
     pub(crate) fn changes(&self, subject: Subject) -> Changes {
         match subject {
-            Subject::Limits => Changes::Document(self.store.changes_of(DocumentKind::Limits)),
-            Subject::Requests => Changes::Document(self.store.changes_of(DocumentKind::Requests)),
+            Subject::Limits => {
+                Changes::Document(self.store.documents().changes_of(DocumentKind::Limits))
+            }
+            Subject::Requests => {
+                Changes::Document(self.store.documents().changes_of(DocumentKind::Requests))
+            }
             Subject::Keys => Changes::Keys(self.keys.clone()),
             Subject::Overrides => Changes::Overrides(self.overrides.copy()),
         }

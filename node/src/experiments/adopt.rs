@@ -71,7 +71,7 @@ pub(super) async fn adopt(
         author: author.clone(),
         ..v1::ApplyRequest::default()
     };
-    let trial = copy.store().state().await.map_err(status)?.trial;
+    let trial = copy.store().requests().state().await.map_err(status)?.trial;
     if let Some(trial) = trial.filter(|_| requests.is_some()) {
         return Err(requests::status(PolicyError::OnTrial(trial.version)));
     }
@@ -95,7 +95,8 @@ pub(super) async fn adopt(
     record.phase = Phase::Adopted { arm };
     let recorded = copy
         .store()
-        .finish_experiment(record.id, |_| true, record.phase);
+        .experiments()
+        .finish(record.id, |_| true, record.phase);
     recorded.await.map_err(status)?;
     Ok(record)
 }

@@ -8,8 +8,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::{task::JoinHandle, time::sleep};
 use tracing::{debug, warn};
 use weir_coord::zookeeper::{
-    Author, InForce, Origin, PolicyError, Publication, RECORD_BYTES_MAX, RequestsStore,
-    ZooKeeperHandle,
+    Author, InForce, Origin, PolicyError, Publication, RECORD_BYTES_MAX, Store, ZooKeeperHandle,
 };
 use weir_language::{
     experiment::{Documents, Standing, with_arms},
@@ -107,10 +106,10 @@ impl Drop for Follower {
 /// Ends the experiments that no longer fit the documents, and publishes the arms of the others. `enforced` is
 /// the version of the limits on this host.
 async fn follow(zookeeper: &ZooKeeperHandle, enforced: PolicyVersion) -> Result<(), PolicyError> {
-    let store = zookeeper.requests();
+    let store = zookeeper.store();
     // In this order the documents are at least as new as those against which each experiment was checked.
-    let records = store.experiments().await?.records;
-    let in_force = store.in_force().await?;
+    let records = store.experiments().latest().await?.records;
+    let in_force = store.documents().in_force().await?;
     let version = in_force.limits_version;
     // Hosts activate a version before ZooKeeper records that.
     if version < enforced {
@@ -120,7 +119,8 @@ async fn follow(zookeeper: &ZooKeeperHandle, enforced: PolicyVersion) -> Result<
     let (ends, limits) = in_background(move || plan(records, &in_force, &slots)).await;
     for (record, phase) in ends {
         store
-            .advance_experiment(record.id, record.phase, phase)
+            .experiments()
+            .advance(record.id, record.phase, phase)
             .await?;
     }
     if let Some(limits) = limits {
@@ -139,10 +139,10 @@ async fn follow(zookeeper: &ZooKeeperHandle, enforced: PolicyVersion) -> Result<
 
 /// Returns the documents in force, once the leader has had time to follow the last change. Until then a replaced
 /// experiment blocks its limits, and the version of the limits is about to change.
-pub(super) async fn settled(store: &RequestsStore) -> Result<InForce, PolicyError> {
+pub(super) async fn settled(store: &Store) -> Result<InForce, PolicyError> {
     for _ in 0..MAX_PAUSES {
-        let records = store.experiments().await?.records;
-        let in_force = store.in_force().await?;
+        let records = store.experiments().latest().await?.records;
+        let in_force = store.documents().in_force().await?;
         // Arms without room differ from the limits in force too, until the leader has ended their experiment.
         let slots = HostSlots::default();
         let ((ends, limits), in_force) =
@@ -152,7 +152,7 @@ pub(super) async fn settled(store: &RequestsStore) -> Result<InForce, PolicyErro
         }
         sleep(RETRY_PAUSE).await;
     }
-    store.in_force().await
+    store.documents().in_force().await
 }
 
 /// Returns the experiments to end, and the limits document to publish unless it is in force.

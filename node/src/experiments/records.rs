@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 use tonic::Status;
-use weir_coord::zookeeper::{PolicyError, RequestsStore};
+use weir_coord::zookeeper::{PolicyError, Store};
 use weir_experiment_host::commands;
 use weir_language::{experiment::with_arms, portion::unstamped};
 use weir_model::experiment::Record;
@@ -22,17 +22,17 @@ pub(super) fn status(error: PolicyError) -> Status {
 }
 
 /// Returns the experiment with this name.
-pub(super) async fn find(store: &RequestsStore, name: &str) -> Result<Record, Status> {
-    let records = store.experiments().await.map_err(status)?.records;
+pub(super) async fn find(store: &Store, name: &str) -> Result<Record, Status> {
+    let records = store.experiments().latest().await.map_err(status)?.records;
     commands::find(&records, name)
 }
 
 /// Waits until the leader has put the packet limits of a changed experiment in force, or taken them away.
 /// Returns a warning if it has not done so in time.
-pub(super) async fn wait_for_arms(store: &RequestsStore, changed: &Record) -> Option<String> {
+pub(super) async fn wait_for_arms(store: &Store, changed: &Record) -> Option<String> {
     let is_settled = async || {
-        let records = store.experiments().await.ok()?.records;
-        let limits = unstamped(&store.in_force().await.ok()?.limits).to_owned();
+        let records = store.experiments().latest().await.ok()?.records;
+        let limits = unstamped(&store.documents().in_force().await.ok()?.limits).to_owned();
         Some(in_background(move || with_arms(&limits, &records) == Ok(limits)).await)
     };
     let settled = timeout(ARMS_TIMEOUT, async {

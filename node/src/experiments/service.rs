@@ -108,7 +108,9 @@ impl Experiments for ExperimentsService {
         let name = &request.get_ref().name;
         // A larger share gives the experiment another identity meanwhile, so the result is read again.
         let id = find(store, name).await?.id;
-        let stopped = store.finish_experiment(id, Phase::is_live, Phase::Ended(End::Operator));
+        let stopped = store
+            .experiments()
+            .finish(id, Phase::is_live, Phase::Ended(End::Operator));
         stopped.await.map_err(status)?;
         let record = find(store, name).await?;
         if record.phase.is_live() {
@@ -141,7 +143,7 @@ impl Experiments for ExperimentsService {
         let store = self.permitted(&request, Role::Read)?.store();
         let records = match &request.get_ref().name {
             Some(name) => vec![find(store, name).await?],
-            None => store.experiments().await.map_err(status)?.records,
+            None => store.experiments().latest().await.map_err(status)?.records,
         };
         let mut experiments = Vec::new();
         for record in records.iter().rev() {
@@ -156,7 +158,7 @@ impl Experiments for ExperimentsService {
     async fn find_arm(&self, request: Request<v1::FindArmRequest>) -> Answer<v1::FindArmReply> {
         let store = self.permitted(&request, Role::Operate)?.store();
         let v1::FindArmRequest { name, unit } = request.get_ref();
-        let records = store.experiments().await.map_err(status)?.records;
+        let records = store.experiments().latest().await.map_err(status)?.records;
         find_arm(&records, name, unit).map(Response::new)
     }
 }

@@ -52,7 +52,7 @@ pub(super) async fn start(
     let start = commands::prepare(experiment, &request)?;
     let slots = HostSlots::read(store).await.map_err(status)?;
     for _ in 0..MAX_ATTEMPTS {
-        let mut all = store.experiments().await.map_err(status)?;
+        let mut all = store.experiments().latest().await.map_err(status)?;
         let of_records = start.warnings(&all.records);
         let (start, documents) = (start.clone(), in_force.clone());
         let slots = slots.clone();
@@ -65,7 +65,7 @@ pub(super) async fn start(
         if request.dry_run {
             return Ok((record, warnings));
         }
-        if store.start_experiment(all).await.map_err(status)? {
+        if store.experiments().start(all).await.map_err(status)? {
             let (experiment, author) = (&record.experiment.name, &record.author);
             info!(experiment, author, "experiment started");
             return Ok((record, warnings));

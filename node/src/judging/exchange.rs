@@ -10,7 +10,7 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 use tracing::debug;
-use weir_coord::{grpc::Security, zookeeper::RequestsStore};
+use weir_coord::{grpc::Security, zookeeper::Store};
 use weir_experiment::rows::Step;
 use weir_experiment_host::{RowFile, RowFiles, WAIT_PERIOD};
 use weir_proto::{
@@ -48,7 +48,7 @@ pub(super) async fn follow_all(
     }
 }
 
-async fn follow(rows: RowFile, store: RequestsStore, security: Security) {
+async fn follow(rows: RowFile, store: Store, security: Security) {
     loop {
         if store.is_leader() {
             wait(&rows).await;
@@ -68,7 +68,7 @@ async fn wait(rows: &RowFile) {
 
 async fn call_leader(
     rows: &RowFile,
-    store: &RequestsStore,
+    store: &Store,
     security: &Security,
 ) -> Result<Infallible, Status> {
     let term = store.term().await.map_err(|error| policy_status(&error))?;

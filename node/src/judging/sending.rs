@@ -2,7 +2,7 @@
 
 use tonic::{Code, transport::Channel};
 use tracing::debug;
-use weir_coord::{grpc::Security, zookeeper::RequestsStore};
+use weir_coord::{grpc::Security, zookeeper::Store};
 use weir_model::Term;
 use weir_proto::tallies::v1::{TallyReport, tallies_client::TalliesClient};
 
@@ -11,13 +11,13 @@ use crate::{rpc::permission::forwarded_request, serve::admin::channel_to};
 
 /// The way to the leader.
 pub(super) struct Sender {
-    store: RequestsStore,
+    store: Store,
     security: Security,
     link: Option<(Term, TalliesClient<Channel>)>,
 }
 
 impl Sender {
-    pub(super) const fn new(store: RequestsStore, security: Security) -> Self {
+    pub(super) const fn new(store: Store, security: Security) -> Self {
         Self {
             store,
             security,

@@ -2,7 +2,7 @@
 
 use tokio_stream::StreamExt as _;
 use tonic::{Request, Response, Status, Streaming, codegen::BoxStream};
-use weir_coord::zookeeper::RequestsStore;
+use weir_coord::zookeeper::Store;
 use weir_experiment::rows::Step;
 use weir_experiment_host::{PendingTallies, RowFile, RowFiles};
 use weir_proto::{
@@ -27,7 +27,7 @@ pub struct CountsService {
     pub(super) pending: PendingTallies,
     pub(super) files: RowFiles,
     pub(super) records: RecordsWatch,
-    pub(super) store: RequestsStore,
+    pub(super) store: Store,
 }
 
 impl CountsService {

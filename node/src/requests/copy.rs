@@ -5,7 +5,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 use tokio::{sync::watch, task::spawn_blocking, time::sleep};
 use tracing::{error, info};
 use weir_coord::zookeeper::{
-    KeySet, RequestsStore, SavedTrial, StoredRequests, StoredWorld,
+    KeySet, SavedTrial, Store, StoredRequests, StoredWorld,
     table::{Freshness, Snapshot, Table},
 };
 use weir_coord_core::trial::Countdown;
@@ -57,7 +57,7 @@ pub fn services_of(document: &Option<Arc<RequestsDocument>>) -> &[Service] {
 /// The copy. Its tasks run until the node's ZooKeeper shell ends.
 #[derive(Clone, Debug)]
 pub struct LocalCopy {
-    pub(super) store: RequestsStore,
+    pub(super) store: Store,
     world: World,
     editions: Arc<Editions>,
     portion_changes: watch::Receiver<()>,
@@ -82,7 +82,7 @@ pub struct LocalCopy {
 impl LocalCopy {
     /// Reads this fleet's copy in the state directory, and follows the store from there.
     #[must_use]
-    pub fn start(store: RequestsStore, state_dir: &Path, world: World) -> Self {
+    pub fn start(store: Store, state_dir: &Path, world: World) -> Self {
         let file = SavedFile::new(state_dir, world.name());
         let saved = file.read();
         let saved_text = saved.as_ref().map(|saved| saved.document.clone());
@@ -128,10 +128,10 @@ impl LocalCopy {
         let revoked_keys = copy.revoked_keys.clone();
         tokio::spawn(async move {
             tokio::select! {
-                () = store.mirror_document(&text_sender, &trial_sender) => {}
-                () = store.mirror_keys(&key_sender, &revoked_keys) => {}
-                () = store.mirror_experiments(&record_sender) => {}
-                () = store.end_trials(trials, &countdown_sender, weir_loader::now) => {}
+                () = store.requests().mirror(&text_sender, &trial_sender) => {}
+                () = store.keys().mirror(&key_sender, &revoked_keys) => {}
+                () = store.experiments().mirror(&record_sender) => {}
+                () = store.requests().end_trials(trials, &countdown_sender, weir_loader::now) => {}
             }
         });
         copy
@@ -209,7 +209,7 @@ impl LocalCopy {
 
     /// Returns the store that the copy follows.
     #[must_use]
-    pub const fn store(&self) -> &RequestsStore {
+    pub const fn store(&self) -> &Store {
         &self.store
     }
 

@@ -46,7 +46,7 @@ impl LocalCopy {
         let author = request.author.clone().map(|author| author.name);
         let (document, stored) = tokio::try_join!(self.in_force(), self.stored_keys())?;
         // The list is read after the keys, so it has each key that was deleted before.
-        let revoked = self.store.revoked_keys().await.map_err(status)?;
+        let revoked = self.store.keys().revoked().await.map_err(status)?;
         let known = self.revoked_keys.borrow().clone();
         let before = stored.clone();
         let (new, report) = in_background(move || {
@@ -67,7 +67,8 @@ impl LocalCopy {
             info!(count = new.len(), author, "importing API keys");
             self.editions().prepare_change(Subject::Keys).await?;
             self.store
-                .add_keys(stored, &new)
+                .keys()
+                .add_all(stored, &new)
                 .await
                 .map_err(status)
                 .map_err(interrupted)?;

@@ -26,7 +26,7 @@ impl LocalCopy {
         );
         checked.map_err(|error| Status::invalid_argument(error.to_string()))?;
         self.editions().prepare_change(Subject::Keys).await?;
-        self.store.add_key(stored, &key).await.map_err(status)?;
+        self.store.keys().add(stored, &key).await.map_err(status)?;
         let author = author.map(|author| author.name);
         info!(
             id = key.id(),
@@ -58,7 +58,8 @@ impl LocalCopy {
         let keys = sorted(ids.iter().filter_map(|id| stored.find(id)));
         self.editions().prepare_change(Subject::Keys).await?;
         self.store
-            .revoke_keys(stored, &keys)
+            .keys()
+            .revoke(stored, &keys)
             .await
             .map_err(status)?;
         let author = author.map(|author| author.name);
@@ -72,7 +73,11 @@ impl LocalCopy {
     }
 
     pub(super) async fn stored_keys(&self) -> Result<KeySet, Status> {
-        self.store.keys(&self.known_keys()).await.map_err(status)
+        self.store
+            .keys()
+            .latest(&self.known_keys())
+            .await
+            .map_err(status)
     }
 }
 

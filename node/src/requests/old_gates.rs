@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use tokio::{sync::watch, time::sleep};
 use tonic::Status;
 use tracing::warn;
-use weir_coord::zookeeper::RequestsStore;
+use weir_coord::zookeeper::Store;
 use weir_coord_core::release::OLDEST_RELEASE;
 use weir_language::LANGUAGE_LEVEL;
 
@@ -26,7 +26,7 @@ pub(crate) struct OldGates {
 }
 
 impl OldGates {
-    pub(crate) fn start(store: RequestsStore) -> Self {
+    pub(crate) fn start(store: Store) -> Self {
         let (levels, changes) = watch::channel(Vec::new());
         tokio::spawn(register_each(store, changes));
         Self {
@@ -71,7 +71,7 @@ impl OldGates {
     }
 }
 
-async fn register_each(store: RequestsStore, mut levels: watch::Receiver<Vec<u32>>) -> Option<()> {
+async fn register_each(store: Store, mut levels: watch::Receiver<Vec<u32>>) -> Option<()> {
     let mut is_settled = true;
     loop {
         tokio::select! {
@@ -79,6 +79,6 @@ async fn register_each(store: RequestsStore, mut levels: watch::Receiver<Vec<u32
             () = sleep(CHECK_INTERVAL), if !is_settled => {}
         }
         let lowest = levels.borrow_and_update().iter().copied().min();
-        is_settled = store.register_gates(lowest).await && lowest.is_none();
+        is_settled = store.registrations().register_gates(lowest).await && lowest.is_none();
     }
 }

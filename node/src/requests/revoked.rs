@@ -4,7 +4,7 @@ use std::{fs, io, path::Path};
 
 use tokio::sync::watch;
 use tracing::error;
-use weir_coord::zookeeper::RequestsStore;
+use weir_coord::zookeeper::Store;
 use weir_model::requests::RevokedKeys;
 use weir_system::durable;
 
@@ -12,7 +12,7 @@ use weir_system::durable;
 pub(crate) const FILE: &str = "revoked-keys";
 
 /// Reads the file, and keeps it and the returned copy up to date until the node's ZooKeeper shell ends.
-pub(super) fn follow(store: RequestsStore, state_dir: &Path) -> watch::Receiver<RevokedKeys> {
+pub(super) fn follow(store: Store, state_dir: &Path) -> watch::Receiver<RevokedKeys> {
     let path = state_dir.join(FILE);
     let saved = fs::read(&path).unwrap_or_else(|error| {
         if error.kind() != io::ErrorKind::NotFound {
@@ -28,6 +28,6 @@ pub(super) fn follow(store: RequestsStore, state_dir: &Path) -> watch::Receiver<
         path,
         "the ids of revoked keys",
     ));
-    tokio::spawn(async move { store.mirror_revoked_keys(&sender).await });
+    tokio::spawn(async move { store.keys().mirror_revoked(&sender).await });
     copy
 }

@@ -73,7 +73,11 @@ impl Requests for RequestsService {
         set_author(&mut request, |message| &mut message.author)?;
         let v1::ConfirmRequest { version, author } = request.into_inner();
         let by = author.and_then(author::from_proto);
-        let confirmed = copy.store.confirm(version.map(PolicyVersion), by).await;
+        let confirmed = copy
+            .store
+            .requests()
+            .confirm(version.map(PolicyVersion), by)
+            .await;
         let PolicyVersion(version) = confirmed.map_err(status)?;
         Ok(Response::new(v1::ConfirmReply { version }))
     }

@@ -28,7 +28,7 @@ impl LocalCopy {
 
     /// Does the same for the documents in force, with the portions of a next record.
     pub(crate) async fn check_portions(&self, record: &WorldRecord) -> Result<Vec<String>, Status> {
-        let documents = self.store().in_force().await.map_err(status)?;
+        let documents = self.store().documents().in_force().await.map_err(status)?;
         into_result(
             self.fit(record, documents.limits, documents.requests.text)
                 .await,

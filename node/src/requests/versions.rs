@@ -53,7 +53,7 @@ impl LocalCopy {
         let requests = requests.map_err(|problems| Status::invalid_argument(lines(&problems)))?;
         let trial = trial_time(request.confirm_within_ms)?;
         warnings.extend(self.check_readers(need.as_ref()).await?);
-        let current = self.store.state().await.map_err(status)?.version;
+        let current = self.store.requests().state().await.map_err(status)?.version;
         let expected = request.expected_version.map_or(current, PolicyVersion);
         if expected != current {
             return Err(status(PolicyError::Conflict { expected, current }));
@@ -80,7 +80,13 @@ impl LocalCopy {
         let losses = changes.iter().filter_map(|change| change.loss.as_ref());
         warnings.extend(losses.map(|loss| loss.message.clone()));
         if changes.is_empty() {
-            let records = self.store.experiments().await.unwrap_or_default().records;
+            let records = self
+                .store
+                .experiments()
+                .latest()
+                .await
+                .unwrap_or_default()
+                .records;
             warnings.extend(rollout_warning(&records, false));
         }
         Ok(v1::ApplyReply {
@@ -110,10 +116,16 @@ impl LocalCopy {
         &self,
         request: v1::RollbackRequest,
     ) -> Result<v1::ApplyReply, Status> {
-        let state = self.store.state().await.map_err(status)?;
+        let state = self.store.requests().state().await.map_err(status)?;
         if request.version.is_none() && state.trial.is_none() {
             check_rollback(
-                &self.store.experiments().await.unwrap_or_default().records,
+                &self
+                    .store
+                    .experiments()
+                    .latest()
+                    .await
+                    .unwrap_or_default()
+                    .records,
                 false,
             )?;
         }
@@ -152,7 +164,7 @@ impl LocalCopy {
     }
 
     pub(crate) async fn history(&self) -> Result<v1::HistoryReply, Status> {
-        let entries = self.store.history().await.map_err(status)?;
+        let entries = self.store.requests().history().await.map_err(status)?;
         let countdown = *self.countdown.borrow();
         let versions = entries.iter().map(|entry| {
             let countdown = countdown.filter(|countdown| countdown.version() == entry.version);
@@ -169,7 +181,7 @@ impl LocalCopy {
 
     /// Returns the version that ZooKeeper has in force, to which new keys and overrides must fit.
     pub(super) async fn in_force(&self) -> Result<Arc<RequestsDocument>, Status> {
-        match self.store.state().await.map_err(status)?.version {
+        match self.store.requests().state().await.map_err(status)?.version {
             PolicyVersion(0) => Err(Status::invalid_argument(
                 "the fleet has no requests file; run `weir apply FILE` or `weir restore FILE` first",
             )),
@@ -182,7 +194,12 @@ impl LocalCopy {
         &self,
         version: PolicyVersion,
     ) -> Result<Arc<RequestsDocument>, Status> {
-        let stored: StoredRequests = self.store.document(version).await.map_err(status)?;
+        let stored: StoredRequests = self
+            .store
+            .requests()
+            .document(version)
+            .await
+            .map_err(status)?;
         let own = self.document.borrow().clone();
         if let Some(own) = own.filter(|own| *own.stored == stored) {
             return Ok(own);
@@ -201,7 +218,12 @@ impl LocalCopy {
     }
 
     async fn publish(&self, publication: &Publication) -> Result<PolicyVersion, Status> {
-        let version = self.store.publish(publication).await.map_err(status)?;
+        let version = self
+            .store
+            .requests()
+            .publish(publication)
+            .await
+            .map_err(status)?;
         let mut document = self.document();
         let arrived = document.wait_for(|own| {
             own.as_ref()
@@ -228,7 +250,7 @@ impl LocalCopy {
         &self,
         need: Option<&Need>,
     ) -> Result<Option<String>, Status> {
-        let (live, members) = self.store.hosts().await.map_err(status)?;
+        let (live, members) = self.store.registrations().hosts().await.map_err(status)?;
         check_need(
             need,
             live.iter().map(|host| (&host.daemon, host.gates_read)),

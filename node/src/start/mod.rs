@@ -298,7 +298,7 @@ async fn run(
         _ => None,
     };
     durable::remove_leftovers(&config.state_dir);
-    let store = session.as_ref().map(|(zookeeper, _)| zookeeper.requests());
+    let store = session.as_ref().map(|(zookeeper, _)| zookeeper.store());
     let world = (store.clone())
         .map(|store| World::start(store, &config.state_dir, &config.fleet, security.clone()));
     if let Some(((zookeeper, _), world)) = session.as_ref().zip(world.as_ref()) {

@@ -15,7 +15,7 @@ use std::{collections::BTreeMap, future::pending, path::Path, sync::Arc};
 use tokio::sync::watch;
 use weir_coord::{
     grpc::Security,
-    zookeeper::{PolicyError, RequestsStore, StoredWorld, WorldStore},
+    zookeeper::{PolicyError, Store, StoredWorld, WorldStore},
 };
 use weir_coord_core::world::RegionState;
 use weir_model::{FleetId, clock::FleetTime};
@@ -68,12 +68,7 @@ struct Shared {
 impl World {
     /// Reads the state of `fleet` in the state directory, and follows the store from there.
     #[must_use]
-    pub fn start(
-        requests: RequestsStore,
-        state_dir: &Path,
-        fleet: &str,
-        security: Security,
-    ) -> Self {
+    pub fn start(requests: Store, state_dir: &Path, fleet: &str, security: Security) -> Self {
         let store = WorldStore::new(requests.clone(), saved::read(state_dir, fleet));
         tokio::spawn(saved::save_each(
             store.copy(),

@@ -7,8 +7,8 @@ use super::tree::{BATCH, is_for_strangers};
 use crate::zookeeper::{
     link::{parse, read_all},
     path,
-    requests::if_present,
     safeguards::{Registered, Safeguards},
+    store::if_present,
 };
 
 /// The live members, in the order of their identities.

@@ -3,7 +3,7 @@
 use futures::future::try_join_all;
 use zookeeper_client::{Acl, AuthId, Client, Error, Permission};
 
-use crate::zookeeper::{lock_znodes::READABLE_ZNODES, path, requests::if_present};
+use crate::zookeeper::{lock_znodes::READABLE_ZNODES, path, store::if_present};
 
 /// Maximum number of requests under way at once. A server takes 1,000 from all its clients.
 pub(super) const BATCH: usize = 128;

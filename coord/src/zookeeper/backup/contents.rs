@@ -25,7 +25,7 @@ use crate::zookeeper::{
     origin::Origin,
     path,
     policy::{RECORD_BYTES_MAX, json},
-    requests::{Experiments, RequestsState, Revision, time_of_keys},
+    store::{RequestsState, Revision, StoredExperiments, time_of_keys},
 };
 
 /// Maximum length of a path. A backup with a longer one is refused.
@@ -238,7 +238,7 @@ impl Parser {
             }
             (path::REVOKED_KEYS, _) => contents.revoked_keys = RevokedKeys::from_bytes(data),
             (path::EXPERIMENTS, _) => {
-                let all = Experiments::parse(data, znode.changed_at_ms).ok()?;
+                let all = StoredExperiments::parse(data, znode.changed_at_ms).ok()?;
                 contents.experiments_age = Age {
                     changed_at_ms: all.history.time_ms(),
                     is_recovered: all.is_recovered,

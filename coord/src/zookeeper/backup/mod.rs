@@ -12,3 +12,4 @@ mod write;
 
 pub use contents::{Contents, WithoutArms};
 pub use plan::{Action, Activation, Plan, Step, Subject};
+pub use tree::Backups;

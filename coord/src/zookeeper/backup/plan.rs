@@ -23,7 +23,7 @@ use crate::zookeeper::{
     origin::Origin,
     path,
     policy::{HISTORY_MAX, json},
-    requests::catch_up,
+    store::catch_up,
     table::Row,
 };
 

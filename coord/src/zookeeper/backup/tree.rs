@@ -14,7 +14,7 @@ use crate::zookeeper::{
     lock_znodes::HOLDER_ZNODES,
     path,
     policy::{self, HISTORY_MAX, PolicyError, unread},
-    requests::{KeySet, RequestsStore, if_present},
+    store::{KeySet, Store, if_present},
 };
 
 /// The znodes that describe running hosts. An old copy of them would mislead the fleet. Ephemeral znodes and the
@@ -70,14 +70,28 @@ impl Reading {
     }
 }
 
-impl RequestsStore {
+/// The backups of a fleet, and their restore.
+#[derive(Clone, Copy, Debug)]
+pub struct Backups<'s> {
+    pub(in crate::zookeeper) store: &'s Store,
+}
+
+impl Store {
+    /// Returns the access to the backups of a fleet, and their restore.
+    #[must_use]
+    pub const fn backups(&self) -> Backups<'_> {
+        Backups { store: self }
+    }
+}
+
+impl Backups<'_> {
     /// Returns the znodes of a backup, each after its parent. It waits until ZooKeeper has the requests document,
     /// the keys and the experiments that this host has.
     ///
     /// # Errors
     ///
     /// If they cannot be read, or could not be restored.
-    pub async fn back_up(&self, known: &KeySet) -> Result<Vec<Znode>, PolicyError> {
+    pub async fn back_up(self, known: &KeySet) -> Result<Vec<Znode>, PolicyError> {
         let (znodes, _) = self.read_fleet(known, |text| text, true).await?;
         Ok(znodes)
     }
@@ -88,7 +102,7 @@ impl RequestsStore {
     ///
     /// Like [`Self::back_up`].
     pub async fn contents(
-        &self,
+        self,
         known: &KeySet,
         without_arms: WithoutArms,
     ) -> Result<Contents, PolicyError> {
@@ -97,12 +111,16 @@ impl RequestsStore {
     }
 
     async fn read_fleet(
-        &self,
+        self,
         known: &KeySet,
         without_arms: WithoutArms,
         keeps_znodes: bool,
     ) -> Result<(Vec<Znode>, Contents), PolicyError> {
-        tokio::try_join!(self.state(), self.key_directory(), self.experiments())?;
+        tokio::try_join!(
+            self.store.requests().state(),
+            self.store.keys().directory(),
+            self.store.experiments().latest()
+        )?;
         let mut attempts = 1;
         loop {
             let reading = Reading {
@@ -112,11 +130,11 @@ impl RequestsStore {
             let reading = self.read_tree(reading).await?;
             let fence = Znode {
                 path: HIGHEST_FENCE.to_owned(),
-                data: self.next_fence(0).await?.to_string().into_bytes(),
+                data: self.store.next_fence(0).await?.to_string().into_bytes(),
                 ..Znode::default()
             };
             let mut reading = reading.add(vec![fence]).await;
-            let keys = self.keys(known).await?;
+            let keys = self.store.keys().latest(known).await?;
             for keys in Vec::from_iter(keys.all()).chunks(KEYS_PER_GROUP) {
                 let group = Vec::from_iter(keys.iter().map(|key| Znode {
                     path: format!("{}/{}", path::API_KEYS, key.id()),
@@ -138,7 +156,7 @@ impl RequestsStore {
 
     /// Reads the tree level by level, without the API keys. The znodes of a level are in the order of their creation,
     /// by which the oldest keys of `weir lock --once` are found.
-    async fn read_tree(&self, mut reading: Reading) -> Result<Reading, PolicyError> {
+    async fn read_tree(self, mut reading: Reading) -> Result<Reading, PolicyError> {
         let mut count = 0;
         let mut bytes = 0;
         let mut parents = vec!["/".to_owned()];
@@ -159,7 +177,7 @@ impl RequestsStore {
             parents = with_children.map(|(path, _)| path.clone()).collect();
             for group in groups(level, size) {
                 let read = |client| read_group(client, &group);
-                let znodes = self.access().read(read).await.map_err(unread)?;
+                let znodes = self.store.access().read(read).await.map_err(unread)?;
                 reading = reading.add(znodes).await;
             }
         }
@@ -167,7 +185,7 @@ impl RequestsStore {
     }
 
     /// Returns the paths of the children of these znodes.
-    async fn children_of(&self, parents: &[String]) -> Result<Vec<String>, PolicyError> {
+    async fn children_of(self, parents: &[String]) -> Result<Vec<String>, PolicyError> {
         let list = |client: Client, parent: String| async move {
             let names = if_present(client.list_children(&parent).await)?.unwrap_or_default();
             let parent = parent.trim_end_matches('/');
@@ -178,7 +196,7 @@ impl RequestsStore {
         Ok(self.read_each(parents, list).await?.concat())
     }
 
-    async fn persistent_among(&self, paths: &[String]) -> Result<Vec<(String, Stat)>, PolicyError> {
+    async fn persistent_among(self, paths: &[String]) -> Result<Vec<(String, Stat)>, PolicyError> {
         let check = |client: Client, path: String| async move {
             let stat = client.check_stat(&path).await?;
             Ok(stat
@@ -195,7 +213,7 @@ impl RequestsStore {
 
     /// Makes a request for each path. Each round trip has a time limit of its own.
     async fn read_each<T, F>(
-        &self,
+        self,
         paths: &[String],
         request: impl Fn(Client, String) -> F,
     ) -> Result<Vec<T>, PolicyError>
@@ -211,14 +229,14 @@ impl RequestsStore {
                     .map(|path| request(client.clone(), path.clone()));
                 try_join_all(requests.collect::<Vec<F>>())
             };
-            results.extend(self.access().read(read).await.map_err(unread)?);
+            results.extend(self.store.access().read(read).await.map_err(unread)?);
         }
         Ok(results)
     }
 
     /// Removes the versions of the limits that are neither in the history nor needed for a rollback. ZooKeeper
     /// keeps all of them.
-    async fn drop_old_policies(&self, paths: &mut Vec<String>) -> Result<(), PolicyError> {
+    async fn drop_old_policies(self, paths: &mut Vec<String>) -> Result<(), PolicyError> {
         let version_of = |path: &String| {
             path::document_version(path.strip_prefix(path::POLICY)?.strip_prefix('/')?)
         };
@@ -227,7 +245,7 @@ impl RequestsStore {
         let Some(oldest) = versions.iter().nth_back(HISTORY_MAX - 1).copied() else {
             return Ok(());
         };
-        let (active, _) = policy::current(&mut self.access()).await?;
+        let (active, _) = policy::current(&mut self.store.access()).await?;
         let is_needed =
             |version| version >= oldest || [active.version, active.before].contains(&version);
         paths.retain(|path| version_of(path).is_none_or(is_needed));

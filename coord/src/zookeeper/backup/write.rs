@@ -7,6 +7,7 @@ use weir_proto::backup::groups;
 use weir_system::in_background;
 use zookeeper_client::Client;
 
+use super::Backups;
 use super::plan::{Activation, ExperimentsPlan, Plan};
 use crate::zookeeper::{
     active_policy::ActivePolicy,
@@ -15,18 +16,18 @@ use crate::zookeeper::{
     origin::{Author, Origin},
     path,
     policy::{self, PolicyError, json, unread},
-    requests::{KeySet, RequestsStore, contended},
     restore::{add_skips, next_number},
+    store::{KeySet, contended},
 };
 
-impl RequestsStore {
+impl Backups<'_> {
     /// Returns the version of the limits that ZooKeeper names as active.
     ///
     /// # Errors
     ///
     /// If it cannot be read.
-    pub async fn limits_version(&self) -> Result<PolicyVersion, PolicyError> {
-        Ok(policy::current(&mut self.access()).await?.0.version)
+    pub async fn limits_version(self) -> Result<PolicyVersion, PolicyError> {
+        Ok(policy::current(&mut self.store.access()).await?.0.version)
     }
 
     /// Uses up the numbers below that of a limits document in its backup, so that its history finds room. The
@@ -35,15 +36,17 @@ impl RequestsStore {
     /// # Errors
     ///
     /// [`PolicyError`]. A retry is safe.
-    pub async fn reserve_history(&self, limits: &Activation) -> Result<(), PolicyError> {
-        let options = self.persistent();
+    pub async fn reserve_history(self, limits: &Activation) -> Result<(), PolicyError> {
+        let options = self.store.persistent();
         loop {
-            let next = next_number(&mut self.access()).await?;
+            let next = next_number(&mut self.store.access()).await?;
             let missing = limits.version.0.saturating_sub(next);
             if missing == 0 {
                 return Ok(());
             }
-            let written = self.write(|writer| add_skips(writer, missing, &options));
+            let written = self
+                .store
+                .write(|writer| add_skips(writer, missing, &options));
             match written.await {
                 // The next read shows the result.
                 Ok(true) | Err(PolicyError::Unknown(_)) => {}
@@ -62,18 +65,24 @@ impl RequestsStore {
     ///
     /// [`PolicyError`]. Some changes may have been made.
     pub async fn restore(
-        &self,
+        self,
         plan: Plan,
         known: &KeySet,
         author: Option<Author>,
     ) -> Result<(), PolicyError> {
-        self.next_fence(plan.highest_fence).await?;
-        self.add_earlier_revocations(plan.revoked_keys).await?;
+        self.store.next_fence(plan.highest_fence).await?;
+        self.store
+            .keys()
+            .add_earlier_revocations(plan.revoked_keys)
+            .await?;
         if !plan.keys.is_empty() {
-            let latest = self.keys(known).await?;
+            let latest = self.store.keys().latest(known).await?;
             let is_unchanged = latest.revision().changed_at_ms() == plan.keys_found_ms;
             let wanted = in_background(|| parse_keys(plan.keys)).await;
-            let changed = self.restore_keys(latest, wanted, plan.keys_recovered_from_ms);
+            let changed = self
+                .store
+                .keys()
+                .restore(latest, wanted, plan.keys_recovered_from_ms);
             if !(is_unchanged && changed.await?) {
                 return Err(changed_meanwhile("the API keys"));
             }
@@ -83,17 +92,23 @@ impl RequestsStore {
         }
         self.create_all(plan.created).await?;
         for (path, data) in &plan.overwritten {
-            if !self.put(path, data, Some(ANY_VERSION)).await? {
+            if !self.store.put(path, data, Some(ANY_VERSION)).await? {
                 return Err(changed_meanwhile("some znodes"));
             }
         }
         self.restore_predecessors(plan.limits.before, plan.requests.before)
             .await?;
-        self.forget_old_versions().await;
+        self.store.requests().forget_old_versions().await;
         if let Some(ExperimentsPlan { found, records }) = plan.experiments {
-            let mut all = self.experiments().await?;
+            let mut all = self.store.experiments().latest().await?;
             let is_unchanged = std::mem::replace(&mut all.records, records) == found;
-            if !(is_unchanged && self.write_experiments(&all, None).await?) {
+            if !(is_unchanged
+                && self
+                    .store
+                    .experiments()
+                    .write_experiments(&all, None)
+                    .await?)
+            {
                 return Err(changed_meanwhile("the experiments"));
             }
         }
@@ -101,11 +116,11 @@ impl RequestsStore {
     }
 
     async fn activate_requests(
-        &self,
+        self,
         wanted: Activation,
         author: Option<Author>,
     ) -> Result<(), PolicyError> {
-        let state = self.state().await?;
+        let state = self.store.requests().state().await?;
         let version = wanted.version.max(state.version.next());
         // With its first time, a document yields to a newer one on a host that returns later.
         let origin = match state.version {
@@ -118,6 +133,8 @@ impl RequestsStore {
         let is_unchanged = state.version == wanted.replaces && state.trial.is_none();
         if !(is_unchanged
             && self
+                .store
+                .requests()
                 .add_version(state, version, &wanted.text, &origin, None)
                 .await?)
         {
@@ -127,12 +144,12 @@ impl RequestsStore {
     }
 
     /// Creates znodes in their order. Those that exist stay as they are.
-    async fn create_all(&self, znodes: Vec<(String, Arc<[u8]>)>) -> Result<(), PolicyError> {
+    async fn create_all(self, znodes: Vec<(String, Arc<[u8]>)>) -> Result<(), PolicyError> {
         for group in groups(znodes, |(path, data)| path.len() + data.len()) {
-            let created = self.write(|writer| {
+            let created = self.store.write(|writer| {
                 group
                     .iter()
-                    .try_for_each(|(path, data)| self.add_put(writer, path, data, None))
+                    .try_for_each(|(path, data)| self.store.add_put(writer, path, data, None))
             });
             match created.await {
                 Ok(true) => continue,
@@ -141,8 +158,9 @@ impl RequestsStore {
             }
             for (path, data) in &group {
                 let check = |client: Client| async move { client.check_stat(path).await };
-                if !self.put(path, data, None).await?
+                if !self.store.put(path, data, None).await?
                     && self
+                        .store
                         .access()
                         .read_latest(check)
                         .await
@@ -159,19 +177,21 @@ impl RequestsStore {
     /// Lets `weir rollback` return to these versions, where the fleet knows no previous one. A conflict means that
     /// a later change has set one.
     async fn restore_predecessors(
-        &self,
+        self,
         limits: Option<PolicyVersion>,
         requests: Option<PolicyVersion>,
     ) -> Result<(), PolicyError> {
-        let (active, version) = policy::current(&mut self.access()).await?;
+        let (active, version) = policy::current(&mut self.store.access()).await?;
         if let Some(before) = limits.filter(|_| active.before == PolicyVersion(0)) {
             let data = json(&ActivePolicy { before, ..active });
-            self.put(path::POLICY_CURRENT, &data, Some(version)).await?;
+            self.store
+                .put(path::POLICY_CURRENT, &data, Some(version))
+                .await?;
         }
-        let mut state = self.state().await?;
+        let mut state = self.store.requests().state().await?;
         if let Some(before) = requests.filter(|_| state.before == PolicyVersion(0)) {
             state.before = before;
-            self.replace(state).await?;
+            self.store.requests().replace(state).await?;
         }
         Ok(())
     }

@@ -18,7 +18,7 @@ use crate::zookeeper::{
     outcome::FailureLog,
     policy::{PolicyError, unread},
     recursive_watch::watch_below,
-    requests::RequestsStore,
+    store::Store,
 };
 
 /// Maximum rate of reads after the first load. A storm of changes then delays rows, and does not overload ZooKeeper.
@@ -30,7 +30,7 @@ const COMPARISON_PERIOD: Duration = Duration::from_secs(60);
 
 /// Keeps the copy equal to ZooKeeper's table, until the shell ends.
 pub(super) async fn follow<R: Row>(
-    store: RequestsStore,
+    store: Store,
     replica: Arc<Mutex<Replica<R>>>,
     copy: watch::Sender<Snapshot<R>>,
 ) {
@@ -57,7 +57,7 @@ pub(super) async fn follow<R: Row>(
 }
 
 struct Follower<R> {
-    store: RequestsStore,
+    store: Store,
     replica: Arc<Mutex<Replica<R>>>,
     copy: watch::Sender<Snapshot<R>>,
     /// `None` at first, and after the end of its session.

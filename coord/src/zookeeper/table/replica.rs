@@ -17,7 +17,7 @@ use crate::zookeeper::{
     outcome::explain,
     path,
     policy::{PolicyError, RECORD_BYTES_MAX, fleet_missing, unread},
-    requests::{RequestsStore, contended, if_present},
+    store::{Store, contended, if_present},
 };
 
 /// The data of the directory once a node has stored lost rows again. Each such write renews it.
@@ -44,13 +44,13 @@ pub(super) enum Znode {
 /// The copy, with the znodes from which it was made.
 #[derive(Debug)]
 pub(super) struct Replica<R> {
-    pub(super) store: RequestsStore,
+    pub(super) store: Store,
     copy: watch::Sender<Snapshot<R>>,
     znodes: Vec<Znode>,
 }
 
 impl<R: Row> Replica<R> {
-    pub(super) fn new(store: RequestsStore, copy: watch::Sender<Snapshot<R>>) -> Self {
+    pub(super) fn new(store: Store, copy: watch::Sender<Snapshot<R>>) -> Self {
         Self {
             store,
             copy,

@@ -26,7 +26,7 @@ use super::{
     shards::{Writer, bans_of, digest, from_wire},
 };
 use crate::{
-    bans::{Bans, Changed, Store},
+    bans::{BanStore, Bans, Changed},
     world::World,
 };
 
@@ -43,7 +43,7 @@ pub(crate) async fn copy_bans(world: World, bans: Bans) {
     world.while_leading(task).await;
 }
 
-async fn follow_record(world: World, state: RegionState, store: Store) {
+async fn follow_record(world: World, state: RegionState, store: BanStore) {
     if state.own().is_none() {
         return;
     }
@@ -70,7 +70,7 @@ async fn follow_record(world: World, state: RegionState, store: Store) {
 /// Follows one region.
 struct Follower {
     world: World,
-    store: Store,
+    store: BanStore,
     writer: Writer,
     /// The followers of all regions write in turns, so that no two take the same room.
     turn: Arc<Mutex<()>>,

@@ -178,6 +178,7 @@ impl Files {
                 let confirmed = self
                     .copy
                     .store()
+                    .requests()
                     .confirm(Some(version), author::from_proto(by));
                 confirmed.await.map(drop).map_err(status)
             }

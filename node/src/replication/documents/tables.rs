@@ -31,15 +31,20 @@ pub(super) async fn store_keys(copy: &LocalCopy, offered: Rows<ApiKey>) -> Resul
     .await;
     if !revoked.is_empty() {
         copy.store()
-            .copy_keys(stored.clone(), revoked)
+            .keys()
+            .copy(stored.clone(), revoked)
             .await
             .map_err(status)?;
-        stored = copy.store().keys(&stored).await.map_err(status)?;
+        stored = copy.store().keys().latest(&stored).await.map_err(status)?;
     }
     if added.is_empty() {
         return Ok(());
     }
-    copy.store().copy_keys(stored, added).await.map_err(status)
+    copy.store()
+        .keys()
+        .copy(stored, added)
+        .await
+        .map_err(status)
 }
 
 pub(super) async fn store_overrides(

@@ -145,7 +145,14 @@ impl<'a> Application<'a> {
 
     /// Does the same for the worldwide quotas in force, which get new counters when the fleet enters a world.
     pub(super) async fn check_worldwide_quotas(&self) -> Result<Option<String>, Status> {
-        let version = self.copy.store().state().await.map_err(status)?.version;
+        let version = self
+            .copy
+            .store()
+            .requests()
+            .state()
+            .await
+            .map_err(status)?
+            .version;
         let document = self.copy.version(version).await?;
         let limits = document.requests.limits.iter();
         let quotas = limits.filter(|limit| limit.is_worldwide && limit.has_long_quota());

@@ -165,6 +165,7 @@ impl Application<'_> {
         if let Some(version) = self
             .copy
             .store()
+            .documents()
             .in_force()
             .await
             .map_err(status)?

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use weir_coord_core::record::{LiveRecord, MemberRecord};
 use zookeeper_client::Client;
 
-use super::store::RequestsStore;
+use super::handle::Store;
 use crate::zookeeper::{path, policy::PolicyError};
 
 /// A running host.
@@ -18,22 +18,36 @@ pub struct Registration {
     pub gates_read: Option<u32>,
 }
 
-impl RequestsStore {
+/// The running hosts and the members.
+#[derive(Clone, Copy, Debug)]
+pub struct Registrations<'s> {
+    pub(in crate::zookeeper) store: &'s Store,
+}
+
+impl Store {
+    /// Returns the access to the running hosts and the members.
+    #[must_use]
+    pub const fn registrations(&self) -> Registrations<'_> {
+        Registrations { store: self }
+    }
+}
+
+impl Registrations<'_> {
     /// Returns the running hosts, and the members.
     ///
     /// # Errors
     ///
     /// If they cannot be read.
-    pub async fn hosts(&self) -> Result<(Vec<Registration>, Vec<MemberRecord>), PolicyError> {
+    pub async fn hosts(self) -> Result<(Vec<Registration>, Vec<MemberRecord>), PolicyError> {
         Ok((
-            self.records(path::LIVE).await?,
-            self.records(path::ROSTER).await?,
+            self.store.records(path::LIVE).await?,
+            self.store.records(path::ROSTER).await?,
         ))
     }
 
     /// Sets [`Registration::gates_read`] of this host until it registers again. Returns false if that has failed.
-    pub async fn register_gates(&self, gates_read: Option<u32>) -> bool {
-        let path = &path::live(self.node);
+    pub async fn register_gates(self, gates_read: Option<u32>) -> bool {
+        let path = &path::live(self.store.node);
         // A repetition is harmless, so this can be retried like a read.
         let update = |client: Client| async move {
             let (data, stat) = client.get_data(path).await?;
@@ -54,6 +68,6 @@ impl RequestsStore {
             }
             Ok(true)
         };
-        self.access().read(update).await.unwrap_or(false)
+        self.store.access().read(update).await.unwrap_or(false)
     }
 }

@@ -26,7 +26,7 @@ pub use set::KeySet;
 use super::{
     changes::{Changes, Part},
     copies::being_recovered,
-    store::{MAX_ATTEMPTS, RequestsStore, contended},
+    handle::{MAX_ATTEMPTS, Store, contended},
 };
 use crate::zookeeper::{
     path::API_KEYS,
@@ -54,13 +54,27 @@ enum Target {
     Merged(i64),
 }
 
-impl RequestsStore {
+/// The API keys, and the list of revoked ones.
+#[derive(Clone, Copy, Debug)]
+pub struct Keys<'s> {
+    pub(in crate::zookeeper) store: &'s Store,
+}
+
+impl Store {
+    /// Returns the access to the API keys, and the list of revoked ones.
+    #[must_use]
+    pub const fn keys(&self) -> Keys<'_> {
+        Keys { store: self }
+    }
+}
+
+impl Keys<'_> {
     /// Stores a key that the `latest` set lacks.
     ///
     /// # Errors
     ///
     /// [`PolicyError`] tells if anything was changed.
-    pub async fn add_key(&self, latest: KeySet, key: &ApiKey) -> Result<(), PolicyError> {
+    pub async fn add(self, latest: KeySet, key: &ApiKey) -> Result<(), PolicyError> {
         self.change_keys(latest, Wanted::from([(key.id(), Some(key.clone()))]))
             .await
     }
@@ -70,7 +84,7 @@ impl RequestsStore {
     /// # Errors
     ///
     /// [`PolicyError`]. Some of the keys may be stored.
-    pub async fn add_keys(&self, latest: KeySet, keys: &[ApiKey]) -> Result<(), PolicyError> {
+    pub async fn add_all(self, latest: KeySet, keys: &[ApiKey]) -> Result<(), PolicyError> {
         self.change_keys(latest, additions(keys)).await
     }
 
@@ -79,7 +93,7 @@ impl RequestsStore {
     /// # Errors
     ///
     /// [`PolicyError`]. A retry is safe.
-    pub async fn revoke_keys(&self, latest: KeySet, keys: &[ApiKey]) -> Result<(), PolicyError> {
+    pub async fn revoke(self, latest: KeySet, keys: &[ApiKey]) -> Result<(), PolicyError> {
         self.add_revocations(RevokedKeys::of_ids(keys.iter().map(ApiKey::id)))
             .await?;
         self.change_keys(latest, keys.iter().map(|key| (key.id(), None)).collect())
@@ -92,40 +106,40 @@ impl RequestsStore {
     /// # Errors
     ///
     /// If they cannot be read.
-    pub async fn keys(&self, known: &KeySet) -> Result<KeySet, PolicyError> {
+    pub async fn latest(self, known: &KeySet) -> Result<KeySet, PolicyError> {
         let mut set = known.clone();
-        self.read_keys(&mut set, self.key_directory().await?)
-            .await?;
+        self.read_keys(&mut set, self.directory().await?).await?;
         Ok(set)
     }
 
     /// Returns the directory, once it is at least as new as this host's keys.
-    pub(in crate::zookeeper) async fn key_directory(&self) -> Result<Directory, PolicyError> {
-        self.caught_up(
-            SUBJECT,
-            || self.stored_key_directory(),
-            |found, known| found.lacks(known.keys),
-        )
-        .await
+    pub(in crate::zookeeper) async fn directory(self) -> Result<Directory, PolicyError> {
+        self.store
+            .caught_up(
+                SUBJECT,
+                || self.stored_directory(),
+                |found, known| found.lacks(known.keys),
+            )
+            .await
     }
 
-    async fn stored_key_directory(&self) -> Result<Directory, PolicyError> {
-        let expects_table = self.copies.with(|known| known.keys.has_table);
+    async fn stored_directory(self) -> Result<Directory, PolicyError> {
+        let expects_table = self.store.copies.with(|known| known.keys.has_table);
         let read = |client| Directory::read(client, expects_table);
-        self.access().read(read).await.map_err(unread)
+        self.store.access().read(read).await.map_err(unread)
     }
 
     /// Brings a set to the state of a directory, or to a later one if keys have moved since it was listed.
     async fn read_keys(
-        &self,
+        self,
         set: &mut KeySet,
         mut directory: Directory,
     ) -> Result<(), PolicyError> {
         for _ in 0..MAX_ATTEMPTS {
-            if set.advance(self, directory).await? {
+            if set.advance(self.store, directory).await? {
                 return Ok(());
             }
-            directory = self.stored_key_directory().await?;
+            directory = self.stored_directory().await?;
             if directory.lacks(set.revision()) {
                 return Err(being_recovered(SUBJECT));
             }
@@ -139,14 +153,14 @@ impl RequestsStore {
 
     /// Keeps `keys` equal to ZooKeeper's, until the shell ends. It may begin with the copy from this
     /// host's disk. `revoked` is this host's list of revoked keys.
-    pub async fn mirror_keys(
-        &self,
+    pub async fn mirror(
+        self,
         keys: &watch::Sender<Option<Arc<KeySet>>>,
         revoked: &watch::Receiver<RevokedKeys>,
     ) {
-        let mut changes = Changes::new(self, API_KEYS, Part::DataAndChildren);
+        let mut changes = Changes::new(self.store, API_KEYS, Part::DataAndChildren);
         let mut read = keys.borrow().as_deref().cloned().unwrap_or_default();
-        let note = |copy: &KeySet| self.copies.with(|known| known.keys = copy.revision());
+        let note = |copy: &KeySet| self.store.copies.with(|known| known.keys = copy.revision());
         keys.borrow().as_deref().inspect(|saved| note(saved));
         while changes.next().await {
             let known = keys.borrow().clone();
@@ -163,16 +177,16 @@ impl RequestsStore {
     /// Reads the stored keys. If they lack changes of the `known` ones, it makes those first: lost keys
     /// return, and revoked ones are deleted again.
     async fn follow_keys(
-        &self,
+        self,
         known: Option<Arc<KeySet>>,
         revoked: &watch::Receiver<RevokedKeys>,
         read: &mut KeySet,
     ) -> Result<(), PolicyError> {
-        let mut directory = self.stored_key_directory().await?;
+        let mut directory = self.stored_directory().await?;
         if let Some(known) = known.filter(|known| directory.lacks(known.revision())) {
             let revision = known.revision();
-            self.require_fleet().await?;
-            read.advance(self, directory).await?;
+            self.store.require_fleet().await?;
+            read.advance(self.store, directory).await?;
             tracing::warn!("ZooKeeper lost changes of API keys; storing them again");
             let stored = read.clone();
             let (wanted, target) = if stored.revision().is_behind(revision) {
@@ -188,7 +202,7 @@ impl RequestsStore {
             let plan = move || stored.transactions(wanted);
             self.write_at_once(&read.directory, in_background(plan).await?, target)
                 .await?;
-            directory = self.stored_key_directory().await?;
+            directory = self.stored_directory().await?;
             // Another node is at work.
             if directory.lacks(revision) {
                 return Err(being_recovered(SUBJECT));
@@ -198,7 +212,7 @@ impl RequestsStore {
     }
 
     /// Makes an operator's change. It is planned again after other changes of the same keys or shards.
-    async fn change_keys(&self, mut set: KeySet, wanted: Wanted) -> Result<(), PolicyError> {
+    async fn change_keys(self, mut set: KeySet, wanted: Wanted) -> Result<(), PolicyError> {
         let marks = marks_of(&wanted);
         for _ in 0..MAX_ATTEMPTS {
             let transactions = set.transactions(wanted.clone())?;
@@ -208,7 +222,7 @@ impl RequestsStore {
             {
                 return Ok(());
             }
-            set = self.keys(&set).await?;
+            set = self.latest(&set).await?;
             let is_taken = |key: &ApiKey| set.find(&key.id()).is_some_and(|other| other != key);
             if wanted.values().flatten().any(is_taken) {
                 break;
@@ -220,18 +234,19 @@ impl RequestsStore {
     /// Sends the transactions of a change, between which others may come. It takes one place in the history unless
     /// they do. Returns false if a transaction no longer fits the keys.
     async fn write_change(
-        &self,
+        self,
         mut head: Head,
         transactions: &[Vec<Write>],
         marks: &[Mark],
     ) -> Result<bool, PolicyError> {
         let mut own_version = None;
         for writes in transactions {
-            let _turn = self.key_turn.lock().await;
+            let _turn = self.store.key_turn.lock().await;
             let mut is_outdated = own_version.is_some();
             for attempt in 1.. {
                 if is_outdated {
                     match self
+                        .store
                         .access()
                         .read_latest(Head::read)
                         .await
@@ -264,7 +279,7 @@ impl RequestsStore {
     /// # Errors
     ///
     /// [`PolicyError`]. Some of the changes may be made.
-    pub async fn copy_keys(&self, latest: KeySet, wanted: Wanted) -> Result<(), PolicyError> {
+    pub async fn copy(self, latest: KeySet, wanted: Wanted) -> Result<(), PolicyError> {
         let directory = latest.directory.clone();
         let revoked = wanted.iter().filter(|(_, key)| key.is_none());
         self.add_revocations(RevokedKeys::of_ids(revoked.map(|(id, _)| id)))
@@ -279,8 +294,8 @@ impl RequestsStore {
 
     /// Stores the keys of a backup, as [`Self::write_at_once`] does. `recovered_from_ms` is their time, if they are
     /// newer than the stored ones.
-    pub(in crate::zookeeper) async fn restore_keys(
-        &self,
+    pub(in crate::zookeeper) async fn restore(
+        self,
         latest: KeySet,
         wanted: Wanted,
         recovered_from_ms: Option<i64>,
@@ -297,7 +312,7 @@ impl RequestsStore {
     /// The directory keeps an earlier time until the last transaction, so no host with the resulting state takes a
     /// part of it for the whole.
     async fn write_at_once(
-        &self,
+        self,
         directory: &Directory,
         mut transactions: Vec<Vec<Write>>,
         target: Target,
@@ -337,12 +352,12 @@ impl RequestsStore {
     /// Makes one transaction of `writes` and the directory's record. That replaces `version`, or creates the directory
     /// if there is none. Returns false if another write came between.
     async fn commit_keys(
-        &self,
+        self,
         record: &DirectoryRecord,
         version: Option<i32>,
         writes: &[Write],
     ) -> Result<bool, PolicyError> {
-        let options = self.persistent();
+        let options = self.store.persistent();
         let record = json(record);
         let proofs = writes
             .iter()
@@ -350,13 +365,14 @@ impl RequestsStore {
         // The next change of any other key replaces the record.
         let last_resort = writes.is_empty().then_some((API_KEYS, Some(&record[..])));
         let proofs = Vec::from_iter(proofs.chain(last_resort));
-        self.write_proven(&proofs, |writer| {
-            self.add_put(writer, API_KEYS, &record, version)?;
-            writes
-                .iter()
-                .try_for_each(|write| write.add_to(writer, &options))
-        })
-        .await
+        self.store
+            .write_proven(&proofs, |writer| {
+                self.store.add_put(writer, API_KEYS, &record, version)?;
+                writes
+                    .iter()
+                    .try_for_each(|write| write.add_to(writer, &options))
+            })
+            .await
     }
 }
 

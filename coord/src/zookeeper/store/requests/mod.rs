@@ -1,11 +1,14 @@
 //! Reads and writes of the `requests` document.
 
+mod mirror;
+mod trial;
+
 use serde::{Deserialize, Serialize};
 use weir_coord_core::trial::Trial;
 use weir_model::{PolicyVersion, time::millis};
 use zookeeper_client::{Client, Error, MultiWriter};
 
-use super::store::{MAX_ATTEMPTS, RequestsStore, contended, if_present};
+use super::handle::{MAX_ATTEMPTS, Store, contended, if_present};
 use crate::zookeeper::confirmation;
 use crate::zookeeper::link::parse;
 use crate::zookeeper::origin::{Author, Origin};
@@ -41,25 +44,46 @@ pub struct StoredRequests {
     pub text: String,
 }
 
-impl RequestsStore {
+/// The revisions of the requests file.
+#[derive(Clone, Copy, Debug)]
+pub struct RequestsRevisions<'s> {
+    pub(in crate::zookeeper) store: &'s Store,
+}
+
+impl Store {
+    /// Returns the access to the revisions of the requests file.
+    #[must_use]
+    pub const fn requests(&self) -> RequestsRevisions<'_> {
+        RequestsRevisions { store: self }
+    }
+}
+
+impl RequestsRevisions<'_> {
     /// Returns the version in force, after all earlier writes.
     ///
     /// # Errors
     ///
     /// If it cannot be read.
-    pub async fn state(&self) -> Result<RequestsState, PolicyError> {
-        self.caught_up(
-            "the requests file",
-            || self.stored_state(),
-            |found, known| found.version < known.document,
-        )
-        .await
+    pub async fn state(self) -> Result<RequestsState, PolicyError> {
+        self.store
+            .caught_up(
+                "the requests file",
+                || self.stored_state(),
+                |found, known| found.version < known.document,
+            )
+            .await
     }
 
     /// Returns the record as it is, even if this host has a later version.
-    pub(super) async fn stored_state(&self) -> Result<RequestsState, PolicyError> {
+    pub(super) async fn stored_state(self) -> Result<RequestsState, PolicyError> {
         let read = |client: Client| async move { if_present(client.get_data(REQUESTS).await) };
-        let Some((data, stat)) = self.access().read_latest(read).await.map_err(unread)? else {
+        let Some((data, stat)) = self
+            .store
+            .access()
+            .read_latest(read)
+            .await
+            .map_err(unread)?
+        else {
             return Ok(RequestsState::default());
         };
         let state = parse(&data)
@@ -73,11 +97,11 @@ impl RequestsStore {
     /// # Errors
     ///
     /// [`PolicyError::NoSuchVersion`], or another error if it cannot be read.
-    pub async fn document(&self, version: PolicyVersion) -> Result<StoredRequests, PolicyError> {
+    pub async fn document(self, version: PolicyVersion) -> Result<StoredRequests, PolicyError> {
         let (text, stored_at_ms) = match version {
             PolicyVersion(0) => (NO_LIMITS.to_owned(), 0),
             version => {
-                let mut access = self.access();
+                let mut access = self.store.access();
                 let (text, created_at_ms) =
                     policy::document(&mut access, REQUESTS, version).await?;
                 let read = |client| async move { policy::origin(&client, REQUESTS, version).await };
@@ -97,10 +121,10 @@ impl RequestsStore {
     /// # Errors
     ///
     /// If they cannot be read.
-    pub async fn history(&self) -> Result<Vec<PolicyEntry>, PolicyError> {
+    pub async fn history(self) -> Result<Vec<PolicyEntry>, PolicyError> {
         match self.state().await?.version {
             PolicyVersion(0) => Ok(Vec::new()),
-            in_force => policy::history(&mut self.access(), REQUESTS, in_force).await,
+            in_force => policy::history(&mut self.store.access(), REQUESTS, in_force).await,
         }
     }
 
@@ -109,7 +133,7 @@ impl RequestsStore {
     /// # Errors
     ///
     /// [`PolicyError`] tells if anything was changed.
-    pub async fn publish(&self, publication: &Publication) -> Result<PolicyVersion, PolicyError> {
+    pub async fn publish(self, publication: &Publication) -> Result<PolicyVersion, PolicyError> {
         self.publish_if(publication, |state| match state.trial {
             Some(trial) if !publication.ends_trial => Err(PolicyError::OnTrial(trial.version)),
             _ => Ok(()),
@@ -119,7 +143,7 @@ impl RequestsStore {
 
     /// Publishes in a transaction that fails unless the record still passes `check`.
     pub(super) async fn publish_if(
-        &self,
+        self,
         publication: &Publication,
         check: impl Fn(RequestsState) -> Result<(), PolicyError>,
     ) -> Result<PolicyVersion, PolicyError> {
@@ -161,7 +185,7 @@ impl RequestsStore {
 
     /// Stores a version and puts it in force. Returns false if the record is no longer `state`.
     pub(in crate::zookeeper) async fn add_version(
-        &self,
+        self,
         state: RequestsState,
         version: PolicyVersion,
         text: &str,
@@ -175,14 +199,14 @@ impl RequestsStore {
             ..state
         });
         self.create_version(version, text, origin, |writer| {
-            self.add_put(writer, REQUESTS, &record, state.znode)
+            self.store.add_put(writer, REQUESTS, &record, state.znode)
         })
         .await
     }
 
     /// Creates the znodes of a version, in one transaction with the operations of `first`.
     pub(super) async fn create_version(
-        &self,
+        self,
         version: PolicyVersion,
         text: &str,
         origin: &Origin,
@@ -194,13 +218,14 @@ impl RequestsStore {
             (path::origin_in(REQUESTS, version), &origin[..]),
         ];
         let proofs = znodes.each_ref().map(|(path, data)| (&**path, Some(*data)));
-        self.write_proven(&proofs, |writer| {
-            first(writer)?;
-            znodes
-                .iter()
-                .try_for_each(|(path, data)| self.add_put(writer, path, data, None))
-        })
-        .await
+        self.store
+            .write_proven(&proofs, |writer| {
+                first(writer)?;
+                znodes
+                    .iter()
+                    .try_for_each(|(path, data)| self.store.add_put(writer, path, data, None))
+            })
+            .await
     }
 
     /// Keeps the version on trial, if it is this one, records who confirmed it, and returns it.
@@ -209,7 +234,7 @@ impl RequestsStore {
     ///
     /// [`PolicyError`] tells if anything was changed.
     pub async fn confirm(
-        &self,
+        self,
         version: Option<PolicyVersion>,
         by: Option<Author>,
     ) -> Result<PolicyVersion, PolicyError> {
@@ -220,12 +245,12 @@ impl RequestsStore {
                 return Err(PolicyError::Conflict { expected, current });
             }
             let path = path::origin_in(REQUESTS, current);
-            let origin = confirmation::origin(&mut self.access(), &path).await?;
+            let origin = confirmation::origin(&mut self.store.access(), &path).await?;
             let origin = by.clone().map(|by| origin.confirmed(by));
             let record = json(&state);
             let proofs = [(REQUESTS, Some(&record[..]))];
-            let written = self.write_proven(&proofs, |writer| {
-                self.add_put(writer, REQUESTS, &record, state.znode)?;
+            let written = self.store.write_proven(&proofs, |writer| {
+                self.store.add_put(writer, REQUESTS, &record, state.znode)?;
                 match &origin {
                     Some((data, version @ Some(_))) => writer.add_set_data(&path, data, *version),
                     _ => Ok(()),
@@ -241,18 +266,18 @@ impl RequestsStore {
 
     /// Writes a changed record. Returns false if the znode has changed since it was read.
     pub(in crate::zookeeper) async fn replace(
-        &self,
+        self,
         state: RequestsState,
     ) -> Result<bool, PolicyError> {
-        self.put(REQUESTS, &json(&state), state.znode).await
+        self.store.put(REQUESTS, &json(&state), state.znode).await
     }
 
     /// Deletes all but the latest versions. After a failure the next publication does so.
-    pub(in crate::zookeeper) async fn forget_old_versions(&self) {
+    pub(in crate::zookeeper) async fn forget_old_versions(self) {
         let list = |client| async move { policy::versions(&client, REQUESTS).await };
-        let versions = self.access().read(list).await.unwrap_or_default();
+        let versions = self.store.access().read(list).await.unwrap_or_default();
         for version in versions.into_iter().skip(HISTORY_MAX) {
-            let deleted = self.write(|writer| {
+            let deleted = self.store.write(|writer| {
                 writer.add_delete(&path::origin_in(REQUESTS, version), None)?;
                 writer.add_delete(&path::document_in(REQUESTS, version), None)
             });

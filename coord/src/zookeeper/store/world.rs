@@ -11,7 +11,7 @@ use zookeeper_client::Client;
 use super::{
     changes::{Changes, Part},
     edition::Edition,
-    store::{MAX_ATTEMPTS, RequestsStore, contended, if_present},
+    handle::{MAX_ATTEMPTS, Store, contended, if_present},
 };
 use crate::zookeeper::{
     path,
@@ -79,14 +79,14 @@ impl TryFrom<u32> for Version {
 /// The znode with this host's copy, which never returns to an earlier revision.
 #[derive(Clone, Debug)]
 pub struct WorldStore {
-    store: RequestsStore,
+    store: Store,
     copy: watch::Sender<Arc<StoredWorld>>,
 }
 
 impl WorldStore {
     /// Creates the store with the copy from this host's disk.
     #[must_use]
-    pub fn new(store: RequestsStore, saved: StoredWorld) -> Self {
+    pub fn new(store: Store, saved: StoredWorld) -> Self {
         Self {
             store,
             copy: watch::Sender::new(Arc::new(saved)),

@@ -3,29 +3,29 @@
 //! All records are the data of one znode. So one conditional write checks an experiment against all others,
 //! and one watch follows them. The znode has a history, by which a node finds out that ZooKeeper has lost its state.
 
+mod lost;
+mod results;
+
 use std::{borrow::Cow, collections::BTreeSet, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
-use weir_model::{
-    PolicyVersion,
-    experiment::{ExperimentId, Phase, Record},
-};
+use weir_model::experiment::{ExperimentId, Phase, Record};
 use zookeeper_client::{Client, MultiWriter};
 
 use super::{
     changes::{Changes, Part},
     copies::being_recovered,
-    documents::StoredRequests,
-    lost_experiments::{mark_of, merge},
+    handle::{MAX_ATTEMPTS, Store, contended, if_present},
     revision::Revision,
-    store::{MAX_ATTEMPTS, RequestsStore, contended, if_present},
 };
 use crate::zookeeper::leader_term::LeaderTerm;
 use crate::zookeeper::link::parse;
-use crate::zookeeper::path::{self, EXPERIMENTS};
-use crate::zookeeper::policy::{self, NO_LIMITS, PolicyError, RECORD_BYTES_MAX, json, unread};
+use crate::zookeeper::path::EXPERIMENTS;
+use crate::zookeeper::policy::{PolicyError, RECORD_BYTES_MAX, json, unread};
 use crate::zookeeper::table::{History, history::Write};
+pub(in crate::zookeeper) use lost::catch_up;
+use lost::{mark_of, merge};
 
 /// The format of the znode. Formats 1 and 2 only lack fields. A node that finds a later one keeps its last records, and
 /// writes none.
@@ -49,7 +49,7 @@ struct Content<'c> {
 
 /// The records of a fleet, as they were read.
 #[derive(Clone, Debug, Default)]
-pub struct Experiments {
+pub struct StoredExperiments {
     /// The records, in the order of their start.
     pub records: Vec<Record>,
     /// The version of the znode; `None` if it does not exist.
@@ -61,7 +61,7 @@ pub struct Experiments {
     pub(in crate::zookeeper) is_recovered: bool,
 }
 
-impl Experiments {
+impl StoredExperiments {
     /// Parses the content of the znode, which was last written at this time.
     pub(in crate::zookeeper) fn parse(data: &[u8], written_at_ms: i64) -> Result<Self, String> {
         // The parser's message could quote a seed.
@@ -93,61 +93,28 @@ impl Experiments {
     }
 }
 
-/// The two documents in force.
-#[derive(Clone)]
-pub struct InForce {
-    /// The version of the limits.
-    pub limits_version: PolicyVersion,
-    /// Their stored text. It contains the arms of experiments, with their secret seeds.
-    pub limits: String,
-    /// The version of the limits that waits to be confirmed.
-    pub limits_on_trial: Option<PolicyVersion>,
-    /// True if a later version of the limits is stored, and about to become active.
-    pub has_next_limits: bool,
-    /// The requests document.
-    pub requests: StoredRequests,
+/// The records and results of experiments.
+#[derive(Clone, Copy, Debug)]
+pub struct Experiments<'s> {
+    pub(in crate::zookeeper) store: &'s Store,
 }
 
-impl RequestsStore {
-    /// Returns true if this node leads, as far as it knows.
+impl Store {
+    /// Returns the access to the records and results of experiments.
     #[must_use]
-    pub fn is_leader(&self) -> bool {
-        self.leader_term.borrow().is_some()
+    pub const fn experiments(&self) -> Experiments<'_> {
+        Experiments { store: self }
     }
+}
 
-    /// Returns both documents in force, after all earlier writes.
-    ///
-    /// # Errors
-    ///
-    /// If they cannot be read.
-    pub async fn in_force(&self) -> Result<InForce, PolicyError> {
-        let (active, _) = policy::current(&mut self.access()).await?;
-        let limits_version = active.version;
-        let limits = match limits_version {
-            PolicyVersion(0) => NO_LIMITS.to_owned(),
-            version => {
-                policy::document(&mut self.access(), path::POLICY, version)
-                    .await?
-                    .0
-            }
-        };
-        let trial = policy::trial(&mut self.access()).await?;
-        Ok(InForce {
-            limits_version,
-            limits,
-            limits_on_trial: trial.map(|(trial, _)| trial.version),
-            has_next_limits: active.next.is_some(),
-            requests: self.document(self.state().await?.version).await?,
-        })
-    }
-
+impl Experiments<'_> {
     /// Returns the records of experiments, after all earlier writes.
     ///
     /// # Errors
     ///
     /// If they cannot be read.
-    pub async fn experiments(&self) -> Result<Experiments, PolicyError> {
-        let found = self.caught_up(
+    pub async fn latest(self) -> Result<StoredExperiments, PolicyError> {
+        let found = self.store.caught_up(
             "the experiments",
             || self.stored_experiments(),
             |(all, revision), known| revision.lacks(&all.history, known.experiments),
@@ -156,12 +123,18 @@ impl RequestsStore {
     }
 
     /// Returns the records as they are, even if this host has later ones.
-    async fn stored_experiments(&self) -> Result<(Experiments, Revision), PolicyError> {
+    async fn stored_experiments(self) -> Result<(StoredExperiments, Revision), PolicyError> {
         let read = |client: Client| async move { if_present(client.get_data(EXPERIMENTS).await) };
-        let Some((data, stat)) = self.access().read_latest(read).await.map_err(unread)? else {
-            return Ok((Experiments::default(), Revision::MISSING));
+        let Some((data, stat)) = self
+            .store
+            .access()
+            .read_latest(read)
+            .await
+            .map_err(unread)?
+        else {
+            return Ok((StoredExperiments::default(), Revision::MISSING));
         };
-        let mut all = Experiments::parse(&data, stat.mtime).map_err(PolicyError::Refused)?;
+        let mut all = StoredExperiments::parse(&data, stat.mtime).map_err(PolicyError::Refused)?;
         all.znode = Some(stat.version);
         let revision = Revision::new(&stat, all.history.time_ms(), all.is_recovered);
         Ok((all, revision))
@@ -172,7 +145,7 @@ impl RequestsStore {
     /// # Errors
     ///
     /// [`PolicyError`] tells if anything was changed.
-    pub async fn start_experiment(&self, mut all: Experiments) -> Result<bool, PolicyError> {
+    pub async fn start(self, mut all: StoredExperiments) -> Result<bool, PolicyError> {
         while let bytes = all.changed().len()
             && bytes > START_BYTES_MAX
         {
@@ -189,13 +162,13 @@ impl RequestsStore {
     /// # Errors
     ///
     /// [`PolicyError`]. A retry is safe.
-    pub async fn advance_experiment(
-        &self,
+    pub async fn advance(
+        self,
         id: ExperimentId,
         from: Phase,
         to: Phase,
     ) -> Result<bool, PolicyError> {
-        let term = (*self.leader_term.borrow()).ok_or(PolicyError::NotLeader)?;
+        let term = (*self.store.leader_term.borrow()).ok_or(PolicyError::NotLeader)?;
         self.change_record(
             id,
             |phase| phase == from,
@@ -210,8 +183,8 @@ impl RequestsStore {
     /// # Errors
     ///
     /// [`PolicyError`]. A retry is safe.
-    pub async fn stop_arms(&self, id: ExperimentId, arms: &[usize]) -> Result<bool, PolicyError> {
-        let term = (*self.leader_term.borrow()).ok_or(PolicyError::NotLeader)?;
+    pub async fn stop_arms(self, id: ExperimentId, arms: &[usize]) -> Result<bool, PolicyError> {
+        let term = (*self.store.leader_term.borrow()).ok_or(PolicyError::NotLeader)?;
         self.change_record(
             id,
             Phase::is_live,
@@ -227,8 +200,8 @@ impl RequestsStore {
     /// # Errors
     ///
     /// [`PolicyError`]. A retry is safe.
-    pub async fn finish_experiment(
-        &self,
+    pub async fn finish(
+        self,
         id: ExperimentId,
         check: impl Fn(Phase) -> bool,
         to: Phase,
@@ -238,14 +211,14 @@ impl RequestsStore {
     }
 
     async fn change_record(
-        &self,
+        self,
         id: ExperimentId,
         check: impl Fn(Phase) -> bool,
         change: impl Fn(&mut Record),
         term: Option<LeaderTerm>,
     ) -> Result<bool, PolicyError> {
         for _ in 0..MAX_ATTEMPTS {
-            let mut all = self.experiments().await?;
+            let mut all = self.latest().await?;
             let mut records = all.records.iter_mut();
             let Some(record) = records.find(|one| one.id == id && check(one.phase)) else {
                 return Ok(false);
@@ -266,22 +239,23 @@ impl RequestsStore {
 
     /// Writes records. Returns false if they have changed since they were read.
     pub(in crate::zookeeper) async fn write_experiments(
-        &self,
-        all: &Experiments,
+        self,
+        all: &StoredExperiments,
         term: Option<LeaderTerm>,
     ) -> Result<bool, PolicyError> {
         let data = all.changed();
-        let put =
-            |writer: &mut MultiWriter<'_>| self.add_put(writer, EXPERIMENTS, &data, all.znode);
+        let put = |writer: &mut MultiWriter<'_>| {
+            self.store.add_put(writer, EXPERIMENTS, &data, all.znode)
+        };
         match term {
-            Some(term) => self.write_in(term, put).await,
-            None => self.put(EXPERIMENTS, &data, all.znode).await,
+            Some(term) => self.store.write_in(term, put).await,
+            None => self.store.put(EXPERIMENTS, &data, all.znode).await,
         }
     }
 
     /// Keeps `records` equal to ZooKeeper's, until the shell ends.
-    pub async fn mirror_experiments(&self, records: &watch::Sender<Option<Arc<Vec<Record>>>>) {
-        let mut changes = Changes::new(self, EXPERIMENTS, Part::Data);
+    pub async fn mirror(self, records: &watch::Sender<Option<Arc<Vec<Record>>>>) {
+        let mut changes = Changes::new(self.store, EXPERIMENTS, Part::Data);
         while changes.next().await {
             let known = records.borrow().clone();
             match self.follow_experiments(known.as_deref()).await {
@@ -297,16 +271,16 @@ impl RequestsStore {
     /// Returns the stored records. If they lack changes of the `known` ones, it stores those again and returns
     /// `None`.
     async fn follow_experiments(
-        &self,
+        self,
         known: Option<&Vec<Record>>,
     ) -> Result<Option<Vec<Record>>, PolicyError> {
-        let own = self.copies.with(|known| known.experiments);
+        let own = self.store.copies.with(|known| known.experiments);
         let (all, revision) = self.stored_experiments().await?;
         let Some(known) = known.filter(|_| revision.lacks(&all.history, own)) else {
-            self.copies.with(|known| known.experiments = revision);
+            self.store.copies.with(|known| known.experiments = revision);
             return Ok(Some(all.records));
         };
-        self.require_fleet().await?;
+        self.store.require_fleet().await?;
         tracing::warn!("ZooKeeper lost records of experiments; storing them again");
         let time_ms = own.changed_at_ms;
         let data = if revision.is_behind(own) {
@@ -315,7 +289,8 @@ impl RequestsStore {
             let records = merge(&all.records, &all.history, known, time_ms);
             encoded(&records, None, all.history.followed_by(Vec::new(), time_ms))
         };
-        self.put(EXPERIMENTS, &data, all.znode)
+        self.store
+            .put(EXPERIMENTS, &data, all.znode)
             .await?
             .then_some(None)
             .ok_or_else(|| being_recovered("the experiments"))

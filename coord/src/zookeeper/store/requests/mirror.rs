@@ -6,11 +6,10 @@ use tokio::sync::watch;
 use weir_coord_core::trial::Trial;
 use weir_model::PolicyVersion;
 
-use super::{
+use super::{RequestsRevisions, RequestsState, StoredRequests};
+use crate::zookeeper::store::{
     changes::{Changes, Part},
     copies::being_recovered,
-    documents::{RequestsState, StoredRequests},
-    store::RequestsStore,
 };
 use crate::zookeeper::{
     SavedTrial,
@@ -24,18 +23,22 @@ use crate::zookeeper::{
 /// others need a moment to store that too. Hosts that have kept running end the trial at its original time.
 const MIN_RECOVERED_TRIAL_MS: u64 = 15_000;
 
-impl RequestsStore {
+impl RequestsRevisions<'_> {
     /// Keeps `document` and `trial` equal to ZooKeeper's, until the shell ends. Both may begin with
     /// the copy from this host's disk. `document` stays `None` while the fleet has none. `trial` gets a value after each read.
-    pub async fn mirror_document(
-        &self,
+    pub async fn mirror(
+        self,
         document: &watch::Sender<Option<Arc<StoredRequests>>>,
         trial: &watch::Sender<Option<Arc<SavedTrial>>>,
     ) {
-        let mut changes = Changes::new(self, path::REQUESTS, Part::Data);
+        let mut changes = Changes::new(self.store, path::REQUESTS, Part::Data);
         // The version that was in force without a trial at the last read.
         let mut confirmed = None;
-        let note = |copy: &StoredRequests| self.copies.with(|known| known.document = copy.version);
+        let note = |copy: &StoredRequests| {
+            self.store
+                .copies
+                .with(|known| known.document = copy.version)
+        };
         document.borrow().as_deref().inspect(|saved| note(saved));
         while changes.next().await {
             let known = document.borrow().clone();
@@ -63,7 +66,7 @@ impl RequestsStore {
     /// operator has applied a document since: that has a smaller number, but a later time. ZooKeeper may also have
     /// the trial of the `confirmed` version, which then ends again.
     async fn follow_document(
-        &self,
+        self,
         known: Option<&StoredRequests>,
         known_trial: Option<&SavedTrial>,
         confirmed: Option<PolicyVersion>,
@@ -99,19 +102,19 @@ impl RequestsStore {
 
     /// Puts a lost document in force again, with its trial and the document that this rolls back to.
     async fn store_again(
-        &self,
+        self,
         mut state: RequestsState,
         lost: &StoredRequests,
         trial: Option<&SavedTrial>,
     ) -> Result<(), PolicyError> {
-        self.require_fleet().await?;
+        self.store.require_fleet().await?;
         let (version, found) = (lost.version, state.version);
         tracing::warn!(%version, %found, "ZooKeeper lost the requests document; storing it again");
         if let Some(saved) = trial
             && let Some(text) = &saved.fallback_text
         {
             // Two documents may be too large for one transaction. Either znode may exist already.
-            self.put(path::REQUESTS, &json(&state), None).await?;
+            self.store.put(path::REQUESTS, &json(&state), None).await?;
             let origin = Origin::recovered(None);
             self.create_version(saved.trial.fallback, text, &origin, |_| Ok(()))
                 .await?;

@@ -8,29 +8,30 @@ use weir_model::requests::RevokedKeys;
 use weir_system::in_background;
 use zookeeper_client::Client;
 
+use super::Keys;
 use super::MAX_RIVALS;
 use crate::zookeeper::{
     path::REVOKED_KEYS,
     policy::{PolicyError, unread},
-    requests::{
+    store::{
         changes::{Changes, Part},
-        store::{RequestsStore, contended, if_present},
+        handle::{contended, if_present},
     },
 };
 
-impl RequestsStore {
+impl Keys<'_> {
     /// Returns the stored list, after all earlier writes.
     ///
     /// # Errors
     ///
     /// If it cannot be read.
-    pub async fn revoked_keys(&self) -> Result<RevokedKeys, PolicyError> {
+    pub async fn revoked(self) -> Result<RevokedKeys, PolicyError> {
         Ok(self.read_revoked().await?.0)
     }
 
     /// Keeps `copy` equal to the stored list, until the shell ends. Ids that ZooKeeper has lost are stored again.
-    pub async fn mirror_revoked_keys(&self, copy: &watch::Sender<RevokedKeys>) {
-        let mut changes = Changes::new(self, REVOKED_KEYS, Part::Data);
+    pub async fn mirror_revoked(self, copy: &watch::Sender<RevokedKeys>) {
+        let mut changes = Changes::new(self.store, REVOKED_KEYS, Part::Data);
         while changes.next().await {
             let known = copy.borrow().clone();
             match self.add_earlier_revocations(known).await {
@@ -44,7 +45,7 @@ impl RequestsStore {
 
     /// Adds the ids that the stored list lacks as its oldest ones, and returns the result.
     pub(in crate::zookeeper) async fn add_earlier_revocations(
-        &self,
+        self,
         earlier: RevokedKeys,
     ) -> Result<RevokedKeys, PolicyError> {
         self.change_revoked(move |stored| earlier.followed_by(stored))
@@ -52,7 +53,7 @@ impl RequestsStore {
     }
 
     /// Adds ids as the newest ones. It is called before the keys are deleted, so that no failure leaves one out.
-    pub(super) async fn add_revocations(&self, new: RevokedKeys) -> Result<(), PolicyError> {
+    pub(super) async fn add_revocations(self, new: RevokedKeys) -> Result<(), PolicyError> {
         if new == RevokedKeys::default() {
             return Ok(());
         }
@@ -62,7 +63,7 @@ impl RequestsStore {
     }
 
     async fn change_revoked(
-        &self,
+        self,
         change: impl FnOnce(&RevokedKeys) -> RevokedKeys + Clone + Send + 'static,
     ) -> Result<RevokedKeys, PolicyError> {
         for _ in 0..MAX_RIVALS {
@@ -72,8 +73,12 @@ impl RequestsStore {
             if wanted == stored {
                 return Ok(wanted);
             }
-            self.require_fleet().await?;
-            if self.put(REVOKED_KEYS, wanted.as_bytes(), version).await? {
+            self.store.require_fleet().await?;
+            if self
+                .store
+                .put(REVOKED_KEYS, wanted.as_bytes(), version)
+                .await?
+            {
                 return Ok(wanted);
             }
         }
@@ -81,9 +86,15 @@ impl RequestsStore {
     }
 
     /// Returns the list, and the version of its znode if that exists.
-    async fn read_revoked(&self) -> Result<(RevokedKeys, Option<i32>), PolicyError> {
+    async fn read_revoked(self) -> Result<(RevokedKeys, Option<i32>), PolicyError> {
         let read = |client: Client| async move { if_present(client.get_data(REVOKED_KEYS).await) };
-        let Some((data, stat)) = self.access().read_latest(read).await.map_err(unread)? else {
+        let Some((data, stat)) = self
+            .store
+            .access()
+            .read_latest(read)
+            .await
+            .map_err(unread)?
+        else {
             return Ok(Default::default());
         };
         let stored = in_background(move || RevokedKeys::from_bytes(&data)).await;

@@ -9,8 +9,8 @@ use weir_model::PolicyVersion;
 use zookeeper_client::Client;
 
 use super::{
+    handle::{PATIENCE, Store},
     revision::Revision,
-    store::{PATIENCE, RequestsStore},
 };
 use crate::zookeeper::{
     link::RETRY_PAUSE,
@@ -46,7 +46,7 @@ impl Copies {
     }
 }
 
-impl RequestsStore {
+impl Store {
     /// Repeats a read, for at most [`PATIENCE`], until the fleet's znodes exist and the result is not behind this
     /// host's copy. `subject` names the data for the error.
     pub(super) async fn caught_up<T, F>(

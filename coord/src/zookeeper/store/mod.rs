@@ -1,4 +1,5 @@
-//! The versions of the `requests` document, API keys, and the records of experiments.
+//! The data that changes without a leader: the requests file, API keys, experiments and the record of the world.
+//! [`Store`] is the handle, and gives a type for each kind of data.
 //!
 //! Gates need no preparation for a new version, and no budget depends on it. So, unlike the limits
 //! on packets, these change without a leader: each write is one transaction that checks the version
@@ -12,30 +13,25 @@ mod changes;
 mod copies;
 mod documents;
 mod edition;
-mod either;
 mod experiments;
+mod handle;
 mod keys;
-mod lost_experiments;
-mod mirror;
 mod registrations;
-mod results;
+mod requests;
 mod revision;
-mod store;
-mod trial;
 mod world;
 
-pub use documents::{RequestsState, StoredRequests};
+pub use documents::{DocumentKind, DocumentState, Documents, InForce};
 pub use edition::{Edition, Mark};
-pub use either::{DocumentKind, DocumentState};
-pub use experiments::{Experiments, InForce};
-pub use keys::KeySet;
-pub use registrations::Registration;
-
+pub use experiments::{Experiments, StoredExperiments};
+pub use handle::Store;
+pub use keys::{KeySet, Keys};
+pub use registrations::{Registration, Registrations};
+pub use requests::{RequestsRevisions, RequestsState, StoredRequests};
 pub use revision::Revision;
-pub use store::RequestsStore;
 pub use world::{StoredWorld, WorldStore};
 
 pub(super) use copies::Copies;
+pub(super) use experiments::catch_up;
+pub(super) use handle::{contended, if_present};
 pub(super) use keys::time_of_keys;
-pub(super) use lost_experiments::catch_up;
-pub(super) use store::{contended, if_present};

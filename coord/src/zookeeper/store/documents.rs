@@ -1,4 +1,4 @@
-//! Reads that are the same for the limits and for the requests document.
+//! Reads that are the same for the packet limits and for the requests file.
 
 use tokio::sync::watch;
 use weir_coord_core::trial::Trial;
@@ -6,7 +6,8 @@ use weir_model::PolicyVersion;
 
 use super::{
     changes::{Changes, Part},
-    store::{MAX_ATTEMPTS, RequestsStore, contended},
+    handle::{MAX_ATTEMPTS, Store, contended},
+    requests::StoredRequests,
 };
 use crate::zookeeper::{
     origin::Origin,
@@ -36,15 +37,44 @@ pub struct DocumentState {
     pub is_being_replaced: bool,
 }
 
-impl RequestsStore {
+/// The two documents in force.
+#[derive(Clone)]
+pub struct InForce {
+    /// The version of the limits.
+    pub limits_version: PolicyVersion,
+    /// Their stored text. It contains the arms of experiments, with their secret seeds.
+    pub limits: String,
+    /// The version of the limits that waits to be confirmed.
+    pub limits_on_trial: Option<PolicyVersion>,
+    /// True if a later version of the limits is stored, and about to become active.
+    pub has_next_limits: bool,
+    /// The requests document.
+    pub requests: StoredRequests,
+}
+
+/// Reads that are the same for both documents of a fleet.
+#[derive(Clone, Copy, Debug)]
+pub struct Documents<'s> {
+    pub(in crate::zookeeper) store: &'s Store,
+}
+
+impl Store {
+    /// Returns the access to both documents.
+    #[must_use]
+    pub const fn documents(&self) -> Documents<'_> {
+        Documents { store: self }
+    }
+}
+
+impl Documents<'_> {
     /// Returns the state of a document, after all earlier writes.
     ///
     /// # Errors
     ///
     /// If it cannot be read.
-    pub async fn state_of(&self, kind: DocumentKind) -> Result<DocumentState, PolicyError> {
+    pub async fn state_of(self, kind: DocumentKind) -> Result<DocumentState, PolicyError> {
         if kind == DocumentKind::Requests {
-            let state = self.state().await?;
+            let state = self.store.requests().state().await?;
             return Ok(DocumentState {
                 version: state.version,
                 before: state.before,
@@ -52,7 +82,7 @@ impl RequestsStore {
                 is_being_replaced: false,
             });
         }
-        let mut access = self.access();
+        let mut access = self.store.access();
         for _ in 0..MAX_ATTEMPTS {
             let (active, _) = policy::current(&mut access).await?;
             let trial = policy::trial(&mut access).await?;
@@ -75,7 +105,7 @@ impl RequestsStore {
     ///
     /// [`PolicyError::NoSuchVersion`], or another error if it cannot be read.
     pub async fn version_of(
-        &self,
+        self,
         kind: DocumentKind,
         version: PolicyVersion,
     ) -> Result<(String, Origin), PolicyError> {
@@ -86,7 +116,7 @@ impl RequestsStore {
             DocumentKind::Limits => path::POLICY,
             DocumentKind::Requests => path::REQUESTS,
         };
-        let mut access = self.access();
+        let mut access = self.store.access();
         let (text, _) = policy::document(&mut access, directory, version).await?;
         let read = |client| async move { policy::origin(&client, directory, version).await };
         Ok((text, access.read(read).await.map_err(unread)?))
@@ -94,10 +124,12 @@ impl RequestsStore {
 
     /// Returns notice of the changes of a document's state, until the result is dropped or the shell ends.
     #[must_use]
-    pub fn changes_of(&self, kind: DocumentKind) -> watch::Receiver<()> {
+    pub fn changes_of(self, kind: DocumentKind) -> watch::Receiver<()> {
         let mut changes = match kind {
-            DocumentKind::Limits => Changes::new(self, path::POLICY_CURRENT, Part::DataAndChildren),
-            DocumentKind::Requests => Changes::new(self, path::REQUESTS, Part::Data),
+            DocumentKind::Limits => {
+                Changes::new(self.store, path::POLICY_CURRENT, Part::DataAndChildren)
+            }
+            DocumentKind::Requests => Changes::new(self.store, path::REQUESTS, Part::Data),
         };
         let (sender, notices) = watch::channel(());
         tokio::spawn(async move {
@@ -112,5 +144,35 @@ impl RequestsStore {
             }
         });
         notices
+    }
+
+    /// Returns both documents in force, after all earlier writes.
+    ///
+    /// # Errors
+    ///
+    /// If they cannot be read.
+    pub async fn in_force(self) -> Result<InForce, PolicyError> {
+        let (active, _) = policy::current(&mut self.store.access()).await?;
+        let limits_version = active.version;
+        let limits = match limits_version {
+            PolicyVersion(0) => NO_LIMITS.to_owned(),
+            version => {
+                policy::document(&mut self.store.access(), path::POLICY, version)
+                    .await?
+                    .0
+            }
+        };
+        let trial = policy::trial(&mut self.store.access()).await?;
+        Ok(InForce {
+            limits_version,
+            limits,
+            limits_on_trial: trial.map(|(trial, _)| trial.version),
+            has_next_limits: active.next.is_some(),
+            requests: self
+                .store
+                .requests()
+                .document(self.store.requests().state().await?.version)
+                .await?,
+        })
     }
 }

@@ -10,7 +10,7 @@ use zookeeper_client::{Client, Error, MultiReadResult, Stat};
 use crate::zookeeper::{
     link::parse,
     path::{API_KEYS, TERM},
-    requests::{Revision, if_present},
+    store::{Revision, if_present},
     table::{History, history::Write, shard_index, shard_path},
 };
 

@@ -1,10 +1,11 @@
-//! The access to ZooKeeper that documents and keys share.
+//! The access to ZooKeeper that all kinds of data share.
 
 use std::{sync::Arc, time::Duration};
 
 use serde::de::DeserializeOwned;
 use tokio::sync::{Mutex, watch};
-use weir_model::NodeId;
+use weir_coord_core::record::TermRecord;
+use weir_model::{NodeId, Term};
 use weir_system::in_background;
 use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, MultiWriter};
 
@@ -14,6 +15,7 @@ use crate::zookeeper::{
     leader_term::LeaderTerm,
     link::{Access, Link, Proof, SharedSession, parse, read_all},
     outcome::{Failure, explain},
+    path,
     policy::{PolicyError, unread},
 };
 
@@ -22,9 +24,9 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(5);
 /// Number of attempts at a write while other nodes change the same record.
 pub(super) const MAX_ATTEMPTS: usize = 8;
 
-/// The store of one fleet. Clones share the node's session.
+/// The handle of one fleet's data. Clones share the node's session.
 #[derive(Clone, Debug)]
-pub struct RequestsStore {
+pub struct Store {
     pub(super) node: NodeId,
     pub(super) link: watch::Receiver<Link>,
     pub(super) leader_term: watch::Receiver<Option<LeaderTerm>>,
@@ -34,7 +36,7 @@ pub struct RequestsStore {
     acls: Acls<'static>,
 }
 
-impl RequestsStore {
+impl Store {
     pub(in crate::zookeeper) fn new(
         node: NodeId,
         link: watch::Receiver<Link>,
@@ -166,6 +168,29 @@ impl RequestsStore {
 
     pub(in crate::zookeeper) fn persistent(&self) -> CreateOptions<'static> {
         CreateMode::Persistent.with_acls(self.acls)
+    }
+
+    /// Returns true if this node leads, as far as it knows.
+    #[must_use]
+    pub fn is_leader(&self) -> bool {
+        self.leader_term.borrow().is_some()
+    }
+
+    /// Returns the term that this node leads, as far as it knows.
+    #[must_use]
+    pub fn own_term(&self) -> Option<Term> {
+        self.leader_term.borrow().map(|own| own.term)
+    }
+
+    /// Returns the current term with its leader.
+    ///
+    /// # Errors
+    ///
+    /// If it cannot be read.
+    pub async fn term(&self) -> Result<TermRecord, PolicyError> {
+        let read = |client: Client| async move { client.get_data(path::TERM).await };
+        let (data, _) = self.access().read(read).await.map_err(unread)?;
+        parse(&data).map_err(PolicyError::Refused)
     }
 }
 

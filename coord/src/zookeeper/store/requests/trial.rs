@@ -9,7 +9,7 @@ use tokio::{sync::watch, time::timeout};
 use weir_coord_core::trial::{Countdown, Trial, TrialAction};
 use weir_model::{Nanos, PolicyVersion};
 
-use super::{documents::RequestsState, store::RequestsStore};
+use super::{RequestsRevisions, RequestsState};
 use crate::zookeeper::{
     SavedTrial,
     origin::Origin,
@@ -21,10 +21,10 @@ const POLL_PERIOD: Duration = Duration::from_millis(100);
 /// Time by which the leader acts before the other nodes.
 const LEADER_HEAD_START_NS: u64 = 1_000_000_000;
 
-impl RequestsStore {
+impl RequestsRevisions<'_> {
     /// Counts down each trial in `trials`, and publishes the countdown, until their sender is dropped.
     pub async fn end_trials(
-        &self,
+        self,
         mut trials: watch::Receiver<Option<Arc<SavedTrial>>>,
         shown: &watch::Sender<Option<Countdown>>,
         clock: fn() -> Nanos,
@@ -38,7 +38,7 @@ impl RequestsStore {
             let trial = trials.borrow_and_update().as_ref().map(|saved| saved.trial);
             countdown = trial.map(|trial| Countdown::read(trial, countdown, clock()));
             shown.send_replace(countdown);
-            let is_leader = self.leader_term.borrow().is_some();
+            let is_leader = self.store.leader_term.borrow().is_some();
             let delay_ns = if is_leader { 0 } else { LEADER_HEAD_START_NS };
             let now = Nanos(clock().0.saturating_sub(delay_ns));
             let done = match countdown.as_mut().and_then(|countdown| countdown.poll(now)) {
@@ -63,7 +63,7 @@ impl RequestsStore {
     }
 
     /// Puts the version before a trial in force again, unless that trial is over.
-    async fn expire(&self, version: PolicyVersion) -> Result<(), PolicyError> {
+    async fn expire(self, version: PolicyVersion) -> Result<(), PolicyError> {
         let fallback = running(self.state().await?, version)?.fallback;
         let publication = Publication {
             origin: Origin {
@@ -79,7 +79,7 @@ impl RequestsStore {
     }
 
     /// Stores the remaining time, for nodes that start later.
-    async fn note(&self, trial: Trial) -> Result<(), PolicyError> {
+    async fn note(self, trial: Trial) -> Result<(), PolicyError> {
         let mut state = self.state().await?;
         if running(state, trial.version)?.left_ms > trial.left_ms {
             state.trial = Some(trial);

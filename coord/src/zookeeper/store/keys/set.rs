@@ -12,7 +12,7 @@ use crate::zookeeper::{
     link::ZNODES_PER_ROUND_TRIP,
     path::API_KEYS,
     policy::{PolicyError, unread},
-    requests::{RequestsStore, Revision},
+    store::{Revision, Store},
     table::{Row, Shard, Snapshot, Unreadable, shard_path},
 };
 
@@ -107,7 +107,7 @@ impl KeySet {
     /// which goes on from there. Returns false if a listed key has no readable record.
     pub(super) async fn advance(
         &mut self,
-        store: &RequestsStore,
+        store: &Store,
         later: Directory,
     ) -> Result<bool, PolicyError> {
         self.forget_changed(later);
@@ -152,11 +152,7 @@ impl KeySet {
         self.directory = later;
     }
 
-    async fn read_shards(
-        &mut self,
-        store: &RequestsStore,
-        indexes: &[u8],
-    ) -> Result<(), PolicyError> {
+    async fn read_shards(&mut self, store: &Store, indexes: &[u8]) -> Result<(), PolicyError> {
         let read = |client: Client| {
             try_join_all(
                 indexes

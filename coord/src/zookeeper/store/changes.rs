@@ -6,7 +6,7 @@ use futures::future::select_all;
 use tokio::time::sleep;
 use zookeeper_client::{Client, Error, OneshotWatcher};
 
-use super::store::{RequestsStore, if_present};
+use super::handle::{Store, if_present};
 use crate::zookeeper::link::SharedSession;
 use crate::zookeeper::outcome::{FailureLog, explain};
 
@@ -30,7 +30,7 @@ pub(super) struct Changes {
 }
 
 impl Changes {
-    pub(super) fn new(store: &RequestsStore, path: &'static str, part: Part) -> Self {
+    pub(super) fn new(store: &Store, path: &'static str, part: Part) -> Self {
         Self {
             session: store.session(),
             path,
