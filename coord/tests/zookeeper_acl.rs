@@ -4,7 +4,7 @@ use std::fs;
 
 use weir_coord::{
     registry::{Registrar, Registration},
-    zookeeper::{Credentials, Event, LockName, PlainSession, Publication, Refusal},
+    zookeeper::{Credentials, Event, LockName, PlainSession, Publication, Refusal, Revisions as _},
 };
 use weir_coord_core::record::StoreOutcome;
 use weir_model::PolicyVersion;

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use weir_coord::zookeeper::{Event, Refusal, TakeOverFailure};
+use weir_coord::zookeeper::{Event, Refusal, Revisions as _, TakeOverFailure};
 use weir_model::Term;
 use weir_testkit::{Fault, Options, Proxy, ZooKeeperServer, request};
 use zookeeper_client::Client;

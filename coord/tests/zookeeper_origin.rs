@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use weir_coord::zookeeper::{
-    Author, Event, Origin, PolicyEntry, Publication, RECORD_BYTES_MAX, ZooKeeperHandle,
+    Author, Event, Origin, PolicyEntry, Publication, RECORD_BYTES_MAX, Revisions as _,
+    ZooKeeperHandle,
 };
 use weir_model::PolicyVersion;
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use weir_coord::zookeeper::{
     ActivePolicy, Author, Event, NO_LIMITS, PolicyError, Publication, RECORD_BYTES_MAX,
-    ZooKeeperHandle,
+    Revisions as _, ZooKeeperHandle,
 };
 use weir_coord_core::{
     member::TakeOver,
@@ -77,10 +77,10 @@ async fn a_document_becomes_active_only_if_the_expected_version_is() {
     let history = other.zookeeper.history().await.unwrap();
     let history: Vec<_> = history.iter().map(|e| (e.version, e.is_in_force)).collect();
     assert_eq!(history, [(SECOND, true), (FIRST, false)]);
-    assert_eq!(other.zookeeper.document(FIRST).await.as_deref(), Ok("one"));
+    assert_eq!(other.zookeeper.text(FIRST).await.as_deref(), Ok("one"));
     let missing = PolicyVersion(9);
     assert_eq!(
-        other.zookeeper.document(missing).await,
+        other.zookeeper.text(missing).await,
         Err(PolicyError::NoSuchVersion(missing))
     );
 }
@@ -315,7 +315,10 @@ async fn all_nodes_receive_a_trial_and_a_confirmed_change_stays() {
         next: None,
         places: Some(PLACES),
     };
-    assert_eq!(zookeeper.in_force().await, Ok(in_force));
+    assert_eq!(
+        zookeeper.store().documents().active_limits().await,
+        Ok(in_force)
+    );
 }
 
 /// The leader and the operator's machine are gone. ZooKeeper has the remaining time, so the next
@@ -389,7 +392,13 @@ async fn either_the_confirmation_or_the_rollback_wins() {
             confirmed.is_ok(),
             "{round}: {expired:?} {confirmed:?}"
         );
-        current = zookeeper.in_force().await.unwrap().version;
+        current = zookeeper
+            .store()
+            .documents()
+            .active_limits()
+            .await
+            .unwrap()
+            .version;
         assert_eq!(current == version, confirmed.is_ok());
     }
 }
@@ -426,7 +435,16 @@ async fn all_nodes_prepare_a_document_before_it_is_active() {
     for node in [&mut old, &mut other] {
         assert_eq!(until_next(node, SECOND).await, "two");
     }
-    assert_eq!(zookeeper.in_force().await.unwrap().version, FIRST);
+    assert_eq!(
+        zookeeper
+            .store()
+            .documents()
+            .active_limits()
+            .await
+            .unwrap()
+            .version,
+        FIRST
+    );
     assert_eq!(
         other.zookeeper.activate(SECOND, PLACES).await,
         Err(PolicyError::NotLeader),
@@ -445,7 +463,17 @@ async fn all_nodes_prepare_a_document_before_it_is_active() {
         Ok(SECOND),
         "versions only grow"
     );
-    assert_eq!(other.zookeeper.in_force().await.unwrap().next, None);
+    assert_eq!(
+        other
+            .zookeeper
+            .store()
+            .documents()
+            .active_limits()
+            .await
+            .unwrap()
+            .next,
+        None
+    );
 }
 
 #[tokio::test]
@@ -462,7 +490,7 @@ async fn a_pending_document_blocks_others_until_it_is_cancelled() {
     };
     assert_eq!(zookeeper.publish(instead).await, Ok(SECOND));
     assert_eq!(zookeeper.activate(SECOND, PLACES).await, Ok(SECOND));
-    let in_force = zookeeper.in_force().await.unwrap();
+    let in_force = zookeeper.store().documents().active_limits().await.unwrap();
     assert_eq!(
         (in_force.version, in_force.before, in_force.next),
         (SECOND, NONE, None)
@@ -506,7 +534,13 @@ async fn the_next_leader_receives_the_member_capacity() {
     assert_eq!(first.taken_over().await.1.in_force, large);
 
     // More capacity is not a new policy, so the previous version stays the same.
-    let in_force = first.zookeeper.in_force().await.unwrap();
+    let in_force = first
+        .zookeeper
+        .store()
+        .documents()
+        .active_limits()
+        .await
+        .unwrap();
     assert_eq!((in_force.before, in_force.next), (NONE, None));
 }
 
@@ -542,7 +576,13 @@ async fn the_member_capacity_is_recorded_before_the_first_policy() {
     let server = server();
     let zookeeper = leader(&server.connect_string()).await.zookeeper;
     assert_eq!(zookeeper.activate(NONE, PLACES).await, Ok(NONE));
-    let places = zookeeper.in_force().await.unwrap().places;
+    let places = zookeeper
+        .store()
+        .documents()
+        .active_limits()
+        .await
+        .unwrap()
+        .places;
     assert_eq!(places, Some(PLACES));
 }
 
@@ -556,7 +596,17 @@ async fn a_missing_document_is_not_activated() {
         matches!(written, Err(PolicyError::Refused(_))),
         "{written:?}"
     );
-    assert_eq!(leader.zookeeper.in_force().await.unwrap().version, NONE);
+    assert_eq!(
+        leader
+            .zookeeper
+            .store()
+            .documents()
+            .active_limits()
+            .await
+            .unwrap()
+            .version,
+        NONE
+    );
 }
 
 /// The same loss, but the leader has the active document, and has received the next one.
@@ -577,7 +627,16 @@ async fn a_lost_document_is_stored_again_and_keeps_its_number() {
         .await
         .unwrap();
     assert_eq!(zookeeper.activate(fifth, PLACES).await, Ok(fifth));
-    assert_eq!(zookeeper.in_force().await.unwrap().version, fifth);
+    assert_eq!(
+        zookeeper
+            .store()
+            .documents()
+            .active_limits()
+            .await
+            .unwrap()
+            .version,
+        fifth
+    );
     assert_eq!(until_policy(&mut leader, fifth).await, "five");
     for (expected, version) in [
         (fifth, PolicyVersion(7)),
@@ -586,7 +645,7 @@ async fn a_lost_document_is_stored_again_and_keeps_its_number() {
         let published = put_in_force(&zookeeper, Publication::new("another", expected)).await;
         assert_eq!(published, Ok(version));
     }
-    assert_eq!(zookeeper.document(fifth).await.as_deref(), Ok("five"));
+    assert_eq!(zookeeper.text(fifth).await.as_deref(), Ok("five"));
 }
 
 /// Deletes a document, with its origin if it has one.

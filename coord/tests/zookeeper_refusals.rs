@@ -199,5 +199,13 @@ async fn sasl_works_and_failed_authentication_does_not_flood_the_servers() {
     let sasl = own("a secret").with_scheme(Scheme::Sasl);
     let mut node = Node::spawn(1, plain.with_credentials(sasl));
     node.until_event(Event::Standing).await;
-    until("a term", async || node.zookeeper.in_force().await.is_ok()).await;
+    until("a term", async || {
+        node.zookeeper
+            .store()
+            .documents()
+            .active_limits()
+            .await
+            .is_ok()
+    })
+    .await;
 }

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use tokio::sync::watch;
-use weir_coord::zookeeper::{HISTORY_MAX, PolicyError, Publication, Store, StoredRequests};
+use weir_coord::zookeeper::{
+    HISTORY_MAX, PolicyError, Publication, Revisions as _, Store, StoredRequests,
+};
 use weir_model::PolicyVersion;
 
 use crate::support::{candidates, observer, server, until};
@@ -38,8 +40,8 @@ async fn one_of_two_concurrent_changes_wins_and_old_versions_are_deleted() {
     for before in (0..last).map(PolicyVersion) {
         let [first, second] = ["one", "two"].map(|text| Publication::new(text, before));
         let (winner, error) = match tokio::join!(
-            one.requests().publish(&first),
-            two.requests().publish(&second)
+            one.requests().publish(first.clone()),
+            two.requests().publish(second.clone())
         ) {
             (Ok(_), Err(error)) => ("one", error),
             (Err(error), Ok(_)) => ("two", error),
@@ -64,7 +66,7 @@ async fn a_lost_document_is_stored_again_unless_another_was_applied_since() {
     let store = nodes[0].zookeeper.store();
     let first = store
         .requests()
-        .publish(&Publication::new("in ZooKeeper", PolicyVersion(0)))
+        .publish(Publication::new("in ZooKeeper", PolicyVersion(0)))
         .await
         .unwrap();
     let now_ms = store.requests().document(first).await.unwrap().stored_at_ms;

@@ -26,6 +26,7 @@ pub mod record;
 pub mod register;
 pub mod release;
 pub mod report_filter;
+pub mod revision;
 pub mod rules;
 pub mod share;
 mod slots;

@@ -9,7 +9,7 @@
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use weir_model::{Nanos, PolicyVersion};
+use weir_model::{Nanos, PolicyVersion, time::millis};
 
 /// Minimum number of times that the remaining time is stored during a trial.
 const MIN_STORED_COUNTS: u32 = 10;
@@ -30,6 +30,16 @@ pub struct Trial {
 }
 
 impl Trial {
+    /// Creates the trial of a version that has just come into force.
+    #[must_use]
+    pub fn begin(version: PolicyVersion, fallback: PolicyVersion, within: Duration) -> Self {
+        Self {
+            version,
+            fallback,
+            left_ms: millis(within),
+        }
+    }
+
     /// Returns the time that was left when this was written.
     #[must_use]
     pub const fn left(&self) -> Duration {
@@ -76,6 +86,12 @@ impl Countdown {
                 last_attempt: None,
             },
         }
+    }
+
+    /// Returns the trial as it was last read.
+    #[must_use]
+    pub const fn trial(&self) -> Trial {
+        self.trial
     }
 
     /// Returns the version on trial.

@@ -5,6 +5,7 @@ use weir_coord_core::member::{Event, Output, Request, TakeOver};
 use weir_model::{Nanos, message::ToNode};
 
 use super::{Fleet, trace::TakeOverTrace};
+use crate::zookeeper::Revisions as _;
 
 impl Fleet {
     pub(super) fn perform_outputs(&mut self, now: Nanos) {

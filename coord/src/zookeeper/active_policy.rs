@@ -1,7 +1,11 @@
 //! The record `policy/current`: the active version, the previous one and the next one.
 
 use serde::{Deserialize, Serialize};
-use weir_coord_core::record::PolicyRecord;
+use weir_coord_core::{
+    record::PolicyRecord,
+    revision::{DocumentState, Next},
+    trial::Trial,
+};
 use weir_model::PolicyVersion;
 
 use super::link::parse;
@@ -20,20 +24,6 @@ pub struct ActivePolicy {
     /// [room](PolicyRecord::places).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub places: Option<u32>,
-}
-
-/// The next version.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Next {
-    /// Its number.
-    pub version: PolicyVersion,
-    /// The time within which the version must be confirmed after it became active. Otherwise it is
-    /// rolled back.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub confirm_within_ms: Option<u64>,
-    /// True if only the arms of experiments or the region's portion change, so that `before` stays.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_for_arms: bool,
 }
 
 impl ActivePolicy {
@@ -59,6 +49,16 @@ impl ActivePolicy {
             },
             Stored::Both(in_force) => in_force,
         })
+    }
+
+    /// Returns the state of the limits. Their trial has a znode of its own.
+    pub(super) const fn with_trial(self, trial: Option<Trial>) -> DocumentState {
+        DocumentState {
+            version: self.version,
+            before: self.before,
+            trial,
+            next: self.next,
+        }
     }
 
     /// Returns the part that a leader needs.

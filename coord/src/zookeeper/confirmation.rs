@@ -8,7 +8,7 @@ use super::{
     origin::{Author, Origin},
     outcome::Failure,
     path,
-    policy::{Policies, PolicyError, current, json, refused, trial, unread},
+    policy::{Policies, PolicyError, current, json, refused, running_trial, trial, unread},
 };
 
 impl Policies {
@@ -22,13 +22,7 @@ impl Policies {
     ) -> Result<PolicyVersion, PolicyError> {
         let leader_term = (*self.leader_term.borrow()).ok_or(PolicyError::NotLeader)?;
         let mut access = Access::new(&self.link, self.patience);
-        let Some((trial, trial_version)) = trial(&mut access).await? else {
-            return Err(PolicyError::NoTrial);
-        };
-        if let Some(expected) = version.filter(|version| *version != trial.version) {
-            let current = trial.version;
-            return Err(PolicyError::Conflict { expected, current });
-        }
+        let (trial, trial_version) = running_trial(&mut access, version).await?;
         let path = &path::origin(trial.version);
         let record = match by {
             Some(by) => Some(origin(&mut access, path).await?.confirmed(by)),

@@ -9,13 +9,14 @@ use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use weir_coord_core::{
     record::{LiveNode, LiveRecord, MemberRecord, PolicyRecord, Roster, TermRecord},
+    revision::Next,
     trial::Trial,
 };
 use weir_model::{Incarnation, NodeId, PolicyVersion};
 use zookeeper_client::{Error, OneshotWatcher, Stat};
 
 use super::{
-    active_policy::{ActivePolicy, Next},
+    active_policy::ActivePolicy,
     context::Session,
     event::{Event, Refusal},
     leader_term::note_version,

@@ -54,6 +54,7 @@ mod registration;
 mod relay;
 mod restore;
 mod retries;
+mod revisions;
 mod roster;
 mod safeguards;
 mod saved_trial;
@@ -71,13 +72,14 @@ use weir_coord_core::{
     identity::Home,
     member::TakeOver,
     record::{LiveRecord, MemberRecord},
+    revision::DocumentState,
     trial::Trial,
 };
 use weir_model::{NodeId, PolicyVersion, Term, partition::Table};
 use zookeeper_client::Acls;
 
 pub use acls::{Audit, Findings};
-pub use active_policy::{ActivePolicy, Next};
+pub use active_policy::ActivePolicy;
 pub use bans::Ban;
 pub use event::{Busy, Event, Refusal, TakeOverFailure};
 pub use fences::{MAX_SAVED_FENCE, keep_fences_growing};
@@ -90,14 +92,15 @@ pub use origin::{AUTHOR_BYTES_MAX, Author, AuthorError, Origin};
 pub use path::IDENTITY as IDENTITY_PATH;
 pub use plain_session::PlainSession;
 pub use policy::{HISTORY_MAX, NO_LIMITS, PolicyEntry, PolicyError, Publication, RECORD_BYTES_MAX};
+pub use revisions::Revisions;
 pub use roster::RosterError;
 pub use safeguards::Safeguards;
 pub use saved_trial::SavedTrial;
 pub use settings::{FLEET_NAME_MAX, SESSION_TIMEOUT_DEFAULT, Settings, SettingsError};
 pub use store::{
-    DocumentKind, DocumentState, Documents, Edition, Experiments, InForce, KeySet, Keys, Mark,
-    Registration, Registrations, RequestsRevisions, RequestsState, Revision, Store,
-    StoredExperiments, StoredRequests, StoredWorld, WorldStore,
+    DocumentKind, Documents, Edition, Experiments, InForce, KeySet, Keys, Mark, Registration,
+    Registrations, RequestsRevisions, RequestsState, Revision, Store, StoredExperiments,
+    StoredRequests, StoredWorld, WorldStore,
 };
 
 pub(crate) use acls::have_same_entries;
@@ -255,6 +258,46 @@ pub struct ZooKeeperHandle {
     acls: Acls<'static>,
 }
 
+/// The packet limits. Writes run under the lock "policy", and only while this node leads its term. The history has
+/// revisions that never came into force, if their publication was interrupted.
+impl Revisions for ZooKeeperHandle {
+    const KIND: DocumentKind = DocumentKind::Limits;
+
+    async fn state(&self) -> Result<DocumentState, PolicyError> {
+        self.store().documents().state_of(Self::KIND).await
+    }
+
+    async fn text(&self, version: PolicyVersion) -> Result<String, PolicyError> {
+        self.ask(|answer| PolicyCommand::Document { version, answer })
+            .await
+    }
+
+    async fn publish(&self, publication: Publication) -> Result<PolicyVersion, PolicyError> {
+        self.ask(|answer| PolicyCommand::Publish {
+            publication,
+            answer,
+        })
+        .await
+    }
+
+    async fn confirm(
+        &self,
+        version: Option<PolicyVersion>,
+        by: Option<Author>,
+    ) -> Result<PolicyVersion, PolicyError> {
+        self.ask(|answer| PolicyCommand::Confirm {
+            version,
+            by,
+            answer,
+        })
+        .await
+    }
+
+    async fn history(&self) -> Result<Vec<PolicyEntry>, PolicyError> {
+        self.ask(|answer| PolicyCommand::History { answer }).await
+    }
+}
+
 impl ZooKeeperHandle {
     /// Writes a new term with this node as leader, if its candidacy exists. Answered by
     /// [`Event::TakenOver`] or [`Event::TakeOverFailed`].
@@ -305,20 +348,6 @@ impl ZooKeeperHandle {
     /// the only one.
     pub fn resign(&self) {
         self.resign.notify_one();
-    }
-
-    /// Stores a document that becomes active as soon as nodes have prepared it, and returns its
-    /// version. Runs under the lock "policy" and only while this node leads its term.
-    ///
-    /// # Errors
-    ///
-    /// [`PolicyError`] tells if anything was changed.
-    pub async fn publish(&self, publication: Publication) -> Result<PolicyVersion, PolicyError> {
-        self.ask(|answer| PolicyCommand::Publish {
-            publication,
-            answer,
-        })
-        .await
     }
 
     /// Remembers a document that this node has received. If ZooKeeper loses it, an active document
@@ -378,24 +407,6 @@ impl ZooKeeperHandle {
         answered.await.unwrap_or_else(|_| ended())
     }
 
-    /// Keeps the version on trial, if it is this one, records who confirmed it, and returns it.
-    ///
-    /// # Errors
-    ///
-    /// [`PolicyError`] tells if anything was changed.
-    pub async fn confirm(
-        &self,
-        version: Option<PolicyVersion>,
-        by: Option<Author>,
-    ) -> Result<PolicyVersion, PolicyError> {
-        self.ask(|answer| PolicyCommand::Confirm {
-            version,
-            by,
-            answer,
-        })
-        .await
-    }
-
     /// Rolls an unconfirmed version back: activates the previous one again under a new number,
     /// which is returned.
     ///
@@ -427,36 +438,6 @@ impl ZooKeeperHandle {
         let mut active = self.active_policy.clone();
         let settled = active.wait_for(is_settled).await;
         settled.is_ok_and(|found| found.version == version)
-    }
-
-    /// Returns the active version and its neighbours.
-    ///
-    /// # Errors
-    ///
-    /// If they cannot be read.
-    pub async fn in_force(&self) -> Result<ActivePolicy, PolicyError> {
-        self.ask(|answer| PolicyCommand::ActivePolicy { answer })
-            .await
-    }
-
-    /// Returns the text of one version.
-    ///
-    /// # Errors
-    ///
-    /// [`PolicyError::NoSuchVersion`], or another error if it cannot be read.
-    pub async fn document(&self, version: PolicyVersion) -> Result<String, PolicyError> {
-        self.ask(|answer| PolicyCommand::Document { version, answer })
-            .await
-    }
-
-    /// Returns the stored versions, latest first, at most [`HISTORY_MAX`]. They include versions
-    /// that never became active because their publication was interrupted.
-    ///
-    /// # Errors
-    ///
-    /// If they cannot be read.
-    pub async fn history(&self) -> Result<Vec<PolicyEntry>, PolicyError> {
-        self.ask(|answer| PolicyCommand::History { answer }).await
     }
 
     /// Takes a lock of the fleet. Waits at most `patience`.

@@ -6,12 +6,15 @@ use futures::future::try_join_all;
 use serde::Serialize;
 use thiserror::Error;
 use tokio::sync::{mpsc, oneshot, watch};
-use weir_coord_core::trial::Trial;
+use weir_coord_core::{
+    revision::{Next, RevisionError, trial_of},
+    trial::Trial,
+};
 use weir_model::{NodeId, PolicyVersion};
 use zookeeper_client::{Acls, Client, CreateMode, Error, MultiWriteResult};
 
 use super::{
-    active_policy::{ActivePolicy, Next},
+    active_policy::ActivePolicy,
     document_cache::DocumentCache,
     leader_term::{ANY_VERSION, LeaderTerm},
     link::{Access, Link, ReadFailure, parse},
@@ -76,6 +79,9 @@ pub enum PolicyError {
         "no revision was in force before this one, or ZooKeeper has lost it; `weir history` lists those that you can name"
     )]
     NothingBefore,
+    /// The target of a rollback is active. Nothing was changed.
+    #[error("revision {0} is in force already")]
+    InForce(PolicyVersion),
     /// Too many commands are waiting. Nothing was changed.
     #[error(transparent)]
     Busy(#[from] super::Busy),
@@ -85,6 +91,19 @@ pub enum PolicyError {
     /// ZooKeeper did not answer in time. The document may become active now or later: read again.
     #[error("ZooKeeper did not confirm the result: {0}")]
     Unknown(String),
+}
+
+impl From<RevisionError> for PolicyError {
+    fn from(error: RevisionError) -> Self {
+        match error {
+            RevisionError::Conflict { expected, current } => Self::Conflict { expected, current },
+            RevisionError::OnTrial(version) => Self::OnTrial(version),
+            RevisionError::Pending(version) => Self::Pending(version),
+            RevisionError::NoTrial => Self::NoTrial,
+            RevisionError::NothingBefore => Self::NothingBefore,
+            RevisionError::InForce(version) => Self::InForce(version),
+        }
+    }
 }
 
 /// One document of the history.
@@ -130,6 +149,25 @@ impl Publication {
             is_for_arms: false,
         }
     }
+
+    /// Creates a publication that returns to the `document` of revision `target`. At the end of a trial it has no author.
+    #[must_use]
+    pub fn rollback(
+        document: String,
+        target: PolicyVersion,
+        expected: PolicyVersion,
+        author: Option<Author>,
+    ) -> Self {
+        Self {
+            ends_trial: true,
+            origin: Origin {
+                author,
+                restores: Some(target),
+                ..Origin::default()
+            },
+            ..Self::new(document, expected)
+        }
+    }
 }
 
 pub(super) enum PolicyCommand {
@@ -162,9 +200,6 @@ pub(super) enum PolicyCommand {
     Note {
         trial: Trial,
         answer: oneshot::Sender<Result<PolicyVersion, PolicyError>>,
-    },
-    ActivePolicy {
-        answer: oneshot::Sender<Result<ActivePolicy, PolicyError>>,
     },
     Document {
         version: PolicyVersion,
@@ -220,11 +255,6 @@ impl Policies {
                 }
                 PolicyCommand::Note { trial, answer } => {
                     let _ = answer.send(self.note(&trial).await);
-                }
-                PolicyCommand::ActivePolicy { answer } => {
-                    let mut access = Access::new(&self.link, self.patience);
-                    let found = current(&mut access).await;
-                    let _ = answer.send(found.map(|(in_force, _)| in_force));
                 }
                 PolicyCommand::Document { version, answer } => {
                     let _ = answer.send(self.document(version).await);
@@ -289,18 +319,10 @@ impl Policies {
         let document = &self.stamping.stamped(&publication.document).await?;
         let mut access = Access::new(&self.link, self.patience);
         let (in_force, current_version) = current(&mut access).await?;
-        let (expected, before) = (publication.expected, in_force.version);
-        if before != expected {
-            let current = before;
-            return Err(PolicyError::Conflict { expected, current });
-        }
+        let before = in_force.version;
         let running = trial(&mut access).await?;
-        if let Some((trial, _)) = running.filter(|_| !publication.ends_trial) {
-            return Err(PolicyError::OnTrial(trial.version));
-        }
-        if let Some(next) = in_force.next.filter(|_| !publication.ends_trial) {
-            return Err(PolicyError::Pending(next.version));
-        }
+        let state = in_force.with_trial(running.map(|(trial, _)| trial));
+        state.check_publication(publication.expected, publication.ends_trial)?;
         self.skip_numbers(guard, leader_term, before).await?;
         let version = self
             .create(&mut access, guard, leader_term, document)
@@ -436,23 +458,10 @@ impl Policies {
     /// Activates the version before a trial again, unless that trial is over.
     async fn expire(&self, version: PolicyVersion) -> Result<PolicyVersion, PolicyError> {
         let mut access = Access::new(&self.link, self.patience);
-        let running = trial(&mut access).await?;
-        let running = running.filter(|(trial, _)| trial.version == version);
-        let (trial, _) = running.ok_or(PolicyError::NoTrial)?;
-        let document = match trial.fallback {
-            PolicyVersion(0) => NO_LIMITS.to_owned(),
-            fallback => self.document(fallback).await?,
-        };
-        let publication = Publication {
-            ends_trial: true,
-            origin: Origin {
-                restores: Some(trial.fallback),
-                ..Origin::default()
-            },
-            ..Publication::new(document, version)
-        };
+        let (Trial { fallback, .. }, _) = running_trial(&mut access, Some(version)).await?;
+        let document = self.document(fallback).await?;
+        let publication = Publication::rollback(document, fallback, version, None);
         let restored = self.publish(&publication).await?;
-        let fallback = trial.fallback;
         tracing::warn!(%version, %fallback, %restored, "rolled back: not confirmed in time");
         Ok(restored)
     }
@@ -460,9 +469,7 @@ impl Policies {
     async fn note(&self, noted: &Trial) -> Result<PolicyVersion, PolicyError> {
         let leader_term = (*self.leader_term.borrow()).ok_or(PolicyError::NotLeader)?;
         let mut access = Access::new(&self.link, self.patience);
-        let running = trial(&mut access).await?;
-        let running = running.filter(|(trial, _)| trial.version == noted.version);
-        let (_, trial_version) = running.ok_or(PolicyError::NoTrial)?;
+        let (_, trial_version) = running_trial(&mut access, Some(noted.version)).await?;
         let written = leader_term
             .write(&mut access, |writer| {
                 writer.add_set_data(path::POLICY_TRIAL, &json(noted), Some(trial_version))
@@ -521,12 +528,15 @@ impl Policies {
     }
 }
 
-/// Returns the text of a version in a directory, and the time at which it was stored.
+/// Returns the text of a version in a directory, and the time at which it was stored. Version 0 has no limits.
 pub(super) async fn document(
     access: &mut Access,
     directory: &str,
     version: PolicyVersion,
 ) -> Result<(String, i64), PolicyError> {
+    if version == PolicyVersion(0) {
+        return Ok((NO_LIMITS.to_owned(), 0));
+    }
     let path = &path::document_in(directory, version);
     let read = access
         .read_latest(|client| async move { client.get_data(path).await })
@@ -624,6 +634,15 @@ pub(super) async fn trial(access: &mut Access) -> Result<Option<(Trial, i32)>, P
         PolicyError::Refused(format!("{} is malformed: {reason}", path::POLICY_TRIAL))
     })?;
     Ok(Some((trial, stat.version)))
+}
+
+/// Like [`trial`], but fails unless a trial runs, and is that of `version`.
+pub(super) async fn running_trial(
+    access: &mut Access,
+    version: Option<PolicyVersion>,
+) -> Result<(Trial, i32), PolicyError> {
+    let (running, znode) = trial(access).await?.unzip();
+    Ok((trial_of(running, version)?, znode.unwrap_or(ANY_VERSION)))
 }
 
 pub(super) fn json(record: &impl Serialize) -> Vec<u8> {

@@ -7,7 +7,10 @@ use tokio::sync::oneshot::{self, error::TryRecvError};
 use tonic::Status;
 use tracing::{error, warn};
 use weir_coord::zookeeper::{NO_LIMITS, PolicyError, Publication};
-use weir_coord_core::trial::{Countdown, Trial, TrialAction};
+use weir_coord_core::{
+    revision::{DocumentState, trial_of},
+    trial::{Countdown, Trial, TrialAction},
+};
 use weir_model::{Nanos, PolicyDocument, PolicyVersion, time::millis};
 use weir_proto::admin::v1;
 
@@ -49,6 +52,17 @@ impl Daemon {
         self.local_trial = waiting.map(|own| Countdown::read(own.trial, None, self.clock.steady()));
     }
 
+    /// Returns the state of the limits. The revision before is known only during a trial.
+    fn local_state(&self) -> DocumentState {
+        let trial = self.local_trial.map(|countdown| countdown.trial());
+        DocumentState {
+            version: self.enforcement.policy_version(),
+            before: trial.map_or(PolicyVersion(0), |trial| trial.fallback),
+            trial,
+            next: None,
+        }
+    }
+
     /// Puts a file in force, and replies then.
     pub(super) fn apply_local(
         &mut self,
@@ -56,10 +70,12 @@ impl Daemon {
         reply: v1::ApplyReply,
         reply_to: ReplySender,
     ) {
-        let next = match self.local_trial {
-            Some(waiting) => Err(policy_status(&PolicyError::OnTrial(waiting.version()))),
-            None => self.next_local_policy(&publication.document),
-        };
+        let checked = self
+            .local_state()
+            .check_publication(publication.expected, false);
+        let next = checked
+            .map_err(|error| policy_status(&error.into()))
+            .and_then(|()| self.next_local_policy(&publication.document));
         let next = match next {
             Ok(next) => next,
             Err(status) => return drop(reply_to.send(Reply::Refused(status))),
@@ -163,11 +179,7 @@ impl Daemon {
     fn begin_trial(&mut self, version: PolicyVersion, within: Duration) -> Result<(), Status> {
         let before = self.enforcement.saved_policy();
         let (fallback, document) = before.unwrap_or((PolicyVersion(0), NO_LIMITS.to_owned()));
-        let trial = Trial {
-            version,
-            fallback,
-            left_ms: millis(within),
-        };
+        let trial = Trial::begin(version, fallback, within);
         self.enforcement
             .save_trial(Some(LocalTrial { trial, document }))
             .map_err(|_| Status::failed_precondition(NOT_SAVED))?;
@@ -202,12 +214,13 @@ impl Daemon {
         version: Option<PolicyVersion>,
     ) -> Result<PolicyVersion, Status> {
         // A change during a trial is its rollback.
-        let waiting = self.local_trial.filter(|_| self.local_change.is_none());
-        let waiting = waiting.map(|waiting| waiting.version());
-        let waiting = waiting.filter(|waiting| version.is_none_or(|version| version == *waiting));
-        let waiting = waiting.ok_or_else(|| policy_status(&PolicyError::NoTrial))?;
+        let running = self
+            .local_state()
+            .trial
+            .filter(|_| self.local_change.is_none());
+        let trial = trial_of(running, version).map_err(|error| policy_status(&error.into()))?;
         self.end_trial()?;
-        Ok(waiting)
+        Ok(trial.version)
     }
 
     /// Returns to the policy before the trial, and replies then.
@@ -235,10 +248,9 @@ impl Daemon {
 
     /// Returns the policy before the trial as the next version.
     fn local_fallback(&self, version: Option<PolicyVersion>) -> Result<PolicyDocument, Status> {
-        let remembered = self.enforcement.saved_trial();
-        let waiting = remembered.filter(|_| self.local_trial.is_some());
-        let asked =
-            waiting.filter(|own| version.is_none_or(|version| version == own.trial.fallback));
+        let rollback = self.local_state().rollback(version);
+        let is_kept = rollback.is_ok_and(|rollback| rollback.is_cancellation);
+        let asked = self.enforcement.saved_trial().filter(|_| is_kept);
         let LocalTrial { document, .. } = asked.ok_or_else(|| {
             Status::failed_precondition(
                 "a standalone node keeps only the revision before the one on trial; to return to another one, \

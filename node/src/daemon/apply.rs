@@ -8,7 +8,7 @@ use tracing::{field::Empty, info_span};
 use weir_coord::{
     fleet::Fleet,
     traces::TARGET,
-    zookeeper::{PolicyError, Publication, ZooKeeperHandle},
+    zookeeper::{PolicyError, Publication, Revisions as _, ZooKeeperHandle},
 };
 use weir_language::{Outcome, Severity, splits};
 use weir_model::{
@@ -122,7 +122,7 @@ impl Daemon {
         } else {
             let publication = Publication {
                 trial,
-                origin: author::origin(request.author, None),
+                origin: author::origin(request.author),
                 ..Publication::new(stored, expected)
             };
             self.publish(publication, policy, reply, reply_to);

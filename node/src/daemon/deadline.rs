@@ -11,9 +11,12 @@ use tonic::Status;
 use tracing::{info, warn};
 use weir_coord::{
     fleet::Fleet,
-    zookeeper::{DocumentKind, DocumentState, SavedTrial},
+    zookeeper::{Revisions as _, SavedTrial},
 };
-use weir_coord_core::trial::{Countdown, Trial, TrialAction};
+use weir_coord_core::{
+    revision::DocumentState,
+    trial::{Countdown, Trial, TrialAction},
+};
 use weir_model::{Nanos, PolicyVersion, time::millis};
 
 use super::Daemon;
@@ -93,7 +96,7 @@ impl Deadline {
         };
         // A rollback is another revision, so one that outlives its trial was confirmed.
         let is_confirmed =
-            state.version == version && state.trial.is_none() && !state.is_being_replaced;
+            state.version == version && state.trial.is_none() && !state.is_being_replaced();
         if is_confirmed || (state.version > version && enforced > version) {
             *self = Self::default();
         }
@@ -177,10 +180,10 @@ impl TrialWatch {
             self.unanswered_since.get_or_insert(now);
         }
         if may_have_ended && is_due && fleet.connection().is_up {
-            let store = fleet.zookeeper().store();
+            let zookeeper = fleet.zookeeper().clone();
             let (sender, answer) = oneshot::channel();
             tokio::spawn(async move {
-                if let Ok(state) = store.documents().state_of(DocumentKind::Limits).await {
+                if let Ok(state) = zookeeper.state().await {
                     let _ = sender.send(state);
                 }
             });
@@ -272,6 +275,8 @@ impl Daemon {
 
 #[cfg(test)]
 mod tests {
+    use weir_coord_core::revision::Next;
+
     use super::*;
 
     const BEFORE: PolicyVersion = PolicyVersion(3);
@@ -306,7 +311,7 @@ mod tests {
         deadline.opened_for.is_some()
     }
 
-    const fn state(
+    fn state(
         version: PolicyVersion,
         trial: Option<Trial>,
         is_being_replaced: bool,
@@ -315,7 +320,11 @@ mod tests {
             version,
             before: BEFORE,
             trial,
-            is_being_replaced,
+            next: is_being_replaced.then_some(Next {
+                version: version.next(),
+                confirm_within_ms: None,
+                is_for_arms: false,
+            }),
         }
     }
 

@@ -1,12 +1,17 @@
 //! Confirming a policy, returning to an earlier one, and the list of stored versions.
 
+use std::future::ready;
+
 use tokio::sync::oneshot;
 use tonic::Status;
 use weir_coord::{
     fleet::Fleet,
-    zookeeper::{NO_LIMITS, PolicyError, Publication, ZooKeeperHandle},
+    zookeeper::{Revisions as _, ZooKeeperHandle},
 };
-use weir_coord_core::record::LiveNode;
+use weir_coord_core::{
+    record::LiveNode,
+    trial::{Countdown, Trial},
+};
 use weir_model::{Policy, PolicyVersion, time::millis};
 use weir_proto::admin::v1;
 
@@ -19,10 +24,8 @@ use super::{
 };
 use crate::{
     rpc::{
-        Reply, author,
-        versions::{
-            check_need, check_rollback, entry_to_proto, failed_change, lines, policy_status,
-        },
+        Reply, revisions,
+        versions::{check_need, failed_change, lines, policy_status},
     },
     slots::HostSlots,
 };
@@ -55,10 +58,8 @@ impl Daemon {
             return drop(reply_to.send(Reply::Refused(status)));
         }
         tokio::spawn(async move {
-            let version = request.version.map(PolicyVersion);
-            let by = request.author.and_then(author::from_proto);
-            let _ = reply_to.send(match zookeeper.confirm(version, by).await {
-                Ok(PolicyVersion(version)) => Reply::Complete(v1::ConfirmReply { version }),
+            let _ = reply_to.send(match revisions::confirm(&zookeeper, request).await {
+                Ok(reply) => Reply::Complete(reply),
                 Err(error) => failed_change(&error),
             });
         });
@@ -76,20 +77,19 @@ impl Daemon {
         let Some((zookeeper, reply_to)) = self.require_leader(reply_to) else {
             return;
         };
-        let in_force = authored_policy(self.policy_in_force()).into_owned();
-        let readers = self.coordination.fleet().map_or(&[][..], Fleet::live);
-        let readers = readers.to_vec();
-        let room = (self.host_slots(), self.list_check());
-        let is_on_trial = self.trial().is_some();
+        let check = RollbackCheck {
+            in_force: authored_policy(self.policy_in_force()).into_owned(),
+            trial: self.countdown().map(|countdown| countdown.trial()),
+            readers: self
+                .coordination
+                .fleet()
+                .map_or(&[][..], Fleet::live)
+                .to_vec(),
+            slots: self.host_slots(),
+            lists: self.list_check(),
+        };
         self.packet_portion.spawn_change(async move {
-            let rolled_back = roll_back(
-                &zookeeper,
-                (&in_force, &readers),
-                room,
-                request,
-                is_on_trial,
-            )
-            .await;
+            let rolled_back = roll_back(&zookeeper, request, check).await;
             let _ = reply_to.send(rolled_back.unwrap_or_else(Reply::Refused));
         });
     }
@@ -101,21 +101,11 @@ impl Daemon {
             return;
         };
         let zookeeper = fleet.zookeeper().clone();
-        let trial = self.trial();
+        let trial = self.countdown();
+        let now = self.clock.steady();
         tokio::spawn(async move {
-            let _ = reply_to.send(match zookeeper.history().await {
-                Ok(entries) => {
-                    let versions = entries.into_iter().map(|entry| {
-                        let trial = trial.as_ref();
-                        let waits = trial.filter(|trial| trial.version == entry.version.0);
-                        entry_to_proto(&entry, waits.and_then(|trial| trial.confirm_within_ms))
-                    });
-                    Reply::Complete(v1::HistoryReply {
-                        versions: versions.collect(),
-                    })
-                }
-                Err(error) => Reply::Refused(policy_status(&error)),
-            });
+            let history = revisions::history(&zookeeper, trial, now).await;
+            let _ = reply_to.send(history.map_or_else(Reply::Refused, Reply::Complete));
         });
     }
 
@@ -132,7 +122,7 @@ impl Daemon {
         tokio::spawn(async move {
             let _ = reply_to.send(match zookeeper {
                 Some(zookeeper) => zookeeper
-                    .document(version)
+                    .text(version)
                     .await
                     .map_err(|error| error.to_string()),
                 None => Err(ALONE.to_owned()),
@@ -140,14 +130,19 @@ impl Daemon {
         });
     }
 
-    /// Returns the version that is on trial, as far as this node knows.
+    /// Returns the countdown of the version that is on trial, as far as this node knows.
+    fn countdown(&self) -> Option<Countdown> {
+        match self.coordination.fleet() {
+            Some(fleet) => (fleet.trial())
+                .or_else(|| self.trial_watch.unrecorded(self.clock.steady()))
+                .copied(),
+            None => self.local_trial,
+        }
+    }
+
+    /// Returns that version for operators.
     pub(super) fn trial(&self) -> Option<v1::Version> {
-        let trial = match self.coordination.fleet() {
-            Some(fleet) => {
-                (fleet.trial()).or_else(|| self.trial_watch.unrecorded(self.clock.steady()))?
-            }
-            None => self.local_trial.as_ref()?,
-        };
+        let trial = self.countdown()?;
         Some(v1::Version {
             version: trial.version().0,
             in_force: true,
@@ -174,80 +169,53 @@ impl Daemon {
     }
 }
 
+/// The daemon's state against which a rollback is checked.
+struct RollbackCheck {
+    /// The limits in force, as their author wrote them.
+    in_force: Policy,
+    trial: Option<Trial>,
+    readers: Vec<LiveNode>,
+    slots: HostSlots,
+    lists: ListCheck,
+}
+
 async fn roll_back(
     zookeeper: &ZooKeeperHandle,
-    (before, readers): (&Policy, &[LiveNode]),
-    (slots, lists): (HostSlots, ListCheck),
     request: v1::RollbackRequest,
-    is_on_trial: bool,
+    check: RollbackCheck,
 ) -> Result<Reply<v1::ApplyReply>, Status> {
-    let current = zookeeper
-        .in_force()
-        .await
-        .map_err(|error| policy_status(&error))?;
-    // A pending version is cancelled by storing the active one again.
-    let is_coming = current.next.is_some();
-    let last = if is_coming {
-        current.version
-    } else {
-        current.before
-    };
     // Unreadable records must not stand in the way of a rollback; the leader's task adds arms later.
-    let records = zookeeper
-        .store()
-        .experiments()
-        .latest()
-        .await
-        .unwrap_or_default()
-        .records;
-    if request.version.is_none() && !is_on_trial && !is_coming {
-        check_rollback(&records, true)?;
-    }
-    let target = request.version.map_or(last, PolicyVersion);
-    if target == current.version && target > PolicyVersion(0) && !is_coming {
-        let already = format!("revision {target} is in force already");
-        return Err(Status::failed_precondition(already));
-    }
-    let document = match target {
-        // Only a first policy that is pending or on trial is rolled back to no limits.
-        PolicyVersion(0) if is_on_trial || is_coming => NO_LIMITS.to_owned(),
-        PolicyVersion(0) => return Err(policy_status(&PolicyError::NothingBefore)),
-        version => {
-            let document = zookeeper.document(version).await;
-            document.map_err(|error| policy_status(&error))?
-        }
-    };
-    let checked = weir_language::check(weir_language::splits::base(&document));
-    check_need(
-        checked.need.as_ref(),
-        readers.iter().map(|live| (&live.record, None)),
-    )?;
+    let experiments = zookeeper.store().experiments().latest().await;
+    let records = experiments.unwrap_or_default().records;
+    let names_target = request.version.is_some();
+    let (rollback, mut publication) =
+        revisions::plan_rollback(zookeeper, request, check.trial, ready(records.clone())).await?;
+    let target = rollback.target;
+    let checked = weir_language::check(weir_language::splits::base(&publication.document));
+    let readers = check.readers.iter().map(|live| (&live.record, None));
+    check_need(checked.need.as_ref(), readers)?;
     let policy = checked.into_result().map_err(|problems| {
         let problems = lines(&problems);
         let message = format!("revision {target} is no longer a valid document:\n{problems}");
         Status::failed_precondition(message)
     })?;
-    let stored = with_running_arms(&document, &records);
+    publication.document = with_running_arms(&publication.document, &records);
     // A host with too few slots must not keep a pending revision or a trial from ending.
-    if target != last || !(is_coming || is_on_trial) {
-        check_slots(&slots, &format!("revision {target}"), &policy, &stored)?;
-        lists.check_room(policy.clone()).await?;
+    if !rollback.is_cancellation {
+        let subject = format!("revision {target}");
+        check_slots(&check.slots, &subject, &policy, &publication.document)?;
+        check.lists.check_room(policy.clone()).await?;
     }
-    let publication = Publication {
-        ends_trial: true,
-        origin: author::origin(request.author, Some(target)),
-        ..Publication::new(stored, current.version)
-    };
     let version = match zookeeper.publish(publication).await {
         Ok(version) => version,
-        Err(error) if request.version.is_some() => return Ok(failed_change(&error)),
+        Err(error) if names_target => return Ok(failed_change(&error)),
         // The next leader may have ended a trial, so that a repetition would restore the version on trial.
         Err(error) => return Err(policy_status(&error)),
     };
     wait_until_active(zookeeper, version).await?;
     Ok(Reply::Complete(v1::ApplyReply {
         version: version.0,
-        changes: change_list(before, &policy),
+        changes: change_list(&check.in_force, &policy),
         warnings: Vec::new(),
     }))
 }

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use tokio::sync::Mutex;
 use weir_coord::zookeeper::{
-    DocumentKind, DocumentState, KeySet, Mark, Origin, PolicyError,
+    DocumentKind, KeySet, Mark, Origin, PolicyError,
     table::{Freshness, Row, Snapshot},
 };
+use weir_coord_core::revision::DocumentState;
 use weir_language::splits;
 use weir_model::{
     PolicyVersion,

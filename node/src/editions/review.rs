@@ -130,7 +130,7 @@ impl Editions {
             return Ok(edition);
         }
         // A rollback ends a trial before it replaces the version, which must not look like a confirmation.
-        if matches!(content, Content::Document(document) if document.state.is_being_replaced) {
+        if matches!(content, Content::Document(document) if document.state.is_being_replaced()) {
             mark.is_on_trial = relation != Relation::Same || edition.mark.is_on_trial;
         }
         if relation != Relation::Same {

@@ -71,7 +71,13 @@ pub(super) async fn adopt(
         author: author.clone(),
         ..v1::ApplyRequest::default()
     };
-    let trial = copy.store().requests().state().await.map_err(status)?.trial;
+    let trial = copy
+        .store()
+        .requests()
+        .record()
+        .await
+        .map_err(status)?
+        .trial;
     if let Some(trial) = trial.filter(|_| requests.is_some()) {
         return Err(requests::status(PolicyError::OnTrial(trial.version)));
     }

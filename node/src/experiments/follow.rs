@@ -8,7 +8,8 @@ use std::{sync::Arc, time::Duration};
 use tokio::{task::JoinHandle, time::sleep};
 use tracing::{debug, warn};
 use weir_coord::zookeeper::{
-    Author, InForce, Origin, PolicyError, Publication, RECORD_BYTES_MAX, Store, ZooKeeperHandle,
+    Author, InForce, Origin, PolicyError, Publication, RECORD_BYTES_MAX, Revisions as _, Store,
+    ZooKeeperHandle,
 };
 use weir_language::{
     experiment::{Documents, Standing, with_arms},

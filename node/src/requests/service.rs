@@ -17,6 +17,7 @@ use super::{copy::LocalCopy, import, versions::status};
 use crate::rpc::{
     author::{self, set_author},
     permission::{check_dry_run, check_permission, role_to_apply},
+    revisions,
     worker::OnWorker,
 };
 
@@ -71,15 +72,8 @@ impl Requests for RequestsService {
     async fn confirm(&self, mut request: Request<v1::ConfirmRequest>) -> Answer<v1::ConfirmReply> {
         let copy = self.permitted(&request, Role::Operate)?;
         set_author(&mut request, |message| &mut message.author)?;
-        let v1::ConfirmRequest { version, author } = request.into_inner();
-        let by = author.and_then(author::from_proto);
-        let confirmed = copy
-            .store
-            .requests()
-            .confirm(version.map(PolicyVersion), by)
-            .await;
-        let PolicyVersion(version) = confirmed.map_err(status)?;
-        Ok(Response::new(v1::ConfirmReply { version }))
+        let confirmed = revisions::confirm(&copy.store.requests(), request.into_inner()).await;
+        confirmed.map(Response::new).map_err(status)
     }
 
     async fn rollback(&self, mut request: Request<v1::RollbackRequest>) -> Answer<v1::ApplyReply> {

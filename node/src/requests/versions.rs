@@ -4,8 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::{task::spawn_blocking, time::timeout};
 use tonic::Status;
-use weir_coord::zookeeper::{KeySet, PolicyError, Publication, StoredRequests};
-use weir_language::{Need, Severity};
+use weir_coord::zookeeper::{KeySet, PolicyError, Publication, Revisions as _, StoredRequests};
+use weir_language::{Need, Outcome, Severity};
 use weir_model::{
     PolicyVersion,
     names::join_names,
@@ -20,11 +20,8 @@ use super::{
     overrides::warn_of_misfits,
 };
 use crate::rpc::{
-    author,
-    versions::{
-        change_to_proto, check_need, check_rollback, entry_to_proto, lines, policy_status,
-        rollout_warning, trial_time,
-    },
+    author, revisions,
+    versions::{change_to_proto, check_need, lines, policy_status, rollout_warning, trial_time},
 };
 
 /// Time that a reply waits until this host has its own change.
@@ -38,6 +35,16 @@ pub(crate) fn status(error: PolicyError) -> Status {
         )),
         error => policy_status(&error),
     }
+}
+
+/// Returns the content of a stored revision.
+fn meaning_of(version: PolicyVersion, checked: Outcome<Requests>) -> Result<Requests, Status> {
+    checked.into_result().map_err(|problems| {
+        let problems = lines(&problems);
+        Status::failed_precondition(format!(
+            "this node cannot read revision {version}:\n{problems}"
+        ))
+    })
 }
 
 impl LocalCopy {
@@ -68,12 +75,12 @@ impl LocalCopy {
         }
         let publication = Publication {
             trial,
-            origin: author::origin(request.author, None),
+            origin: author::origin(request.author),
             ..Publication::new(request.document, current)
         };
         let version = match request.dry_run {
             true => current,
-            false => self.publish(&publication).await?,
+            false => self.publish(publication).await?,
         };
         warnings.extend(misfits);
         // Older versions of `weir` print only the warnings.
@@ -116,67 +123,34 @@ impl LocalCopy {
         &self,
         request: v1::RollbackRequest,
     ) -> Result<v1::ApplyReply, Status> {
-        let state = self.store.requests().state().await.map_err(status)?;
-        if request.version.is_none() && state.trial.is_none() {
-            check_rollback(
-                &self
-                    .store
-                    .experiments()
-                    .latest()
-                    .await
-                    .unwrap_or_default()
-                    .records,
-                false,
-            )?;
-        }
-        let target = request.version.map_or(state.before, PolicyVersion);
-        // Only a first document on trial is rolled back to none.
-        if target == PolicyVersion(0) && state.trial.is_none() {
-            return Err(status(PolicyError::NothingBefore));
-        }
-        if target == state.version {
-            return Err(Status::failed_precondition(format!(
-                "revision {target} is in force already"
-            )));
-        }
-        let document = self.version(target).await?;
-        let need = check(document.stored.text.clone()).await.need;
-        self.check_readers(need.as_ref()).await?;
-        let before = self.version(state.version).await?;
-        let publication = Publication {
-            ends_trial: true,
-            origin: author::origin(request.author, Some(target)),
-            ..Publication::new(document.stored.text.clone(), state.version)
+        let records = async {
+            self.store
+                .experiments()
+                .latest()
+                .await
+                .unwrap_or_default()
+                .records
         };
-        let PolicyVersion(version) = self.publish(&publication).await?;
-        let (changes, mut misfits) = self
-            .change_list(before, document.requests.clone(), self.known_keys())
-            .await?;
-        misfits.extend(
-            self.warn_of_small_limits(document.stored.text.clone())
-                .await,
-        );
+        let (rollback, publication) =
+            revisions::plan_rollback(&self.store.requests(), request, None, records).await?;
+        let text = publication.document.clone();
+        let checked = check(text.clone()).await;
+        self.check_readers(checked.need.as_ref()).await?;
+        let after = meaning_of(rollback.target, checked)?;
+        let before = self.version(publication.expected).await?;
+        let PolicyVersion(version) = self.publish(publication).await?;
+        let (changes, mut warnings) = self.change_list(before, after, self.known_keys()).await?;
+        warnings.extend(self.warn_of_small_limits(text).await);
         Ok(v1::ApplyReply {
             version,
             changes,
-            warnings: misfits,
+            warnings,
         })
     }
 
     pub(crate) async fn history(&self) -> Result<v1::HistoryReply, Status> {
-        let entries = self.store.requests().history().await.map_err(status)?;
         let countdown = *self.countdown.borrow();
-        let versions = entries.iter().map(|entry| {
-            let countdown = countdown.filter(|countdown| countdown.version() == entry.version);
-            let left = countdown.map(|countdown| countdown.left(weir_loader::now()));
-            entry_to_proto(
-                entry,
-                left.and_then(|left| left.as_millis().try_into().ok()),
-            )
-        });
-        Ok(v1::HistoryReply {
-            versions: versions.collect(),
-        })
+        revisions::history(&self.store.requests(), countdown, weir_loader::now()).await
     }
 
     /// Returns the version that ZooKeeper has in force, to which new keys and overrides must fit.
@@ -204,20 +178,12 @@ impl LocalCopy {
         if let Some(own) = own.filter(|own| *own.stored == stored) {
             return Ok(own);
         }
-        let requests = check(stored.text.clone())
-            .await
-            .into_result()
-            .map_err(|problems| {
-                let problems = lines(&problems);
-                Status::failed_precondition(format!(
-                    "this node cannot read revision {version}:\n{problems}"
-                ))
-            })?;
+        let requests = meaning_of(version, check(stored.text.clone()).await)?;
         let stored = Arc::new(stored);
         Ok(Arc::new(RequestsDocument { stored, requests }))
     }
 
-    async fn publish(&self, publication: &Publication) -> Result<PolicyVersion, Status> {
+    async fn publish(&self, publication: Publication) -> Result<PolicyVersion, Status> {
         let version = self
             .store
             .requests()

@@ -80,15 +80,18 @@ pub(crate) fn from_proto(author: v1::Author) -> Option<Author> {
     }
 }
 
-/// Returns the metadata that is stored with an operator's version. A rollback always gets an author, since one
-/// without is the end of an unconfirmed trial.
-pub(crate) fn origin(author: Option<v1::Author>, restores: Option<PolicyVersion>) -> Origin {
-    let nameless = || restores.and_then(|_| Author::claimed(NAMELESS).ok());
+/// Returns the metadata that is stored with an operator's version.
+pub(crate) fn origin(author: Option<v1::Author>) -> Origin {
     Origin {
-        author: author.and_then(from_proto).or_else(nameless),
-        restores,
+        author: author.and_then(from_proto),
         ..Origin::default()
     }
+}
+
+/// Returns the author of a rollback. One without a name still tells it from the end of a trial.
+pub(super) fn of_rollback(author: Option<v1::Author>) -> Option<Author> {
+    let nameless = || Author::claimed(NAMELESS).ok();
+    author.and_then(from_proto).or_else(nameless)
 }
 
 /// Returns a request whose certificate has the role `read`.

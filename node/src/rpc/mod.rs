@@ -3,6 +3,7 @@
 pub(crate) mod author;
 pub(crate) mod permission;
 mod request;
+pub(crate) mod revisions;
 pub(crate) mod versions;
 pub mod worker;
 

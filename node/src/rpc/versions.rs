@@ -59,6 +59,7 @@ pub(crate) fn policy_status(error: &PolicyError) -> Status {
         PolicyError::OnTrial(_)
         | PolicyError::Pending(_)
         | PolicyError::NoTrial
+        | PolicyError::InForce(_)
         | PolicyError::NothingBefore => Status::failed_precondition(message),
         PolicyError::NotLeader
         | PolicyError::Lock(_)
@@ -149,7 +150,7 @@ fn replaced_budget(old: &Limit, new: &Limit) -> Option<String> {
 }
 
 /// Converts an entry of a history. `confirm_within_ms` is the rest of its trial.
-pub(crate) fn entry_to_proto(entry: &PolicyEntry, confirm_within_ms: Option<u64>) -> v1::Version {
+pub(super) fn entry_to_proto(entry: &PolicyEntry, confirm_within_ms: Option<u64>) -> v1::Version {
     v1::Version {
         version: entry.version.0,
         stored_at_ms: entry.stored_at_ms,
@@ -163,7 +164,7 @@ pub(crate) fn entry_to_proto(entry: &PolicyEntry, confirm_within_ms: Option<u64>
 
 /// Refuses a rollback to "the previous version" during `weir apply --to`. Its author would expect it to undo
 /// that command, but it would take away the version before.
-pub(crate) fn check_rollback(records: &[Record], is_for_packets: bool) -> Result<(), Status> {
+pub(super) fn check_rollback(records: &[Record], is_for_packets: bool) -> Result<(), Status> {
     match rollout(records, is_for_packets) {
         Some(Record { experiment, .. }) => Err(Status::failed_precondition(format!(
             "the last change is in force for some users only: `weir experiment stop {}` takes it back. To \

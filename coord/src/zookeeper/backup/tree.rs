@@ -117,7 +117,7 @@ impl Backups<'_> {
         keeps_znodes: bool,
     ) -> Result<(Vec<Znode>, Contents), PolicyError> {
         tokio::try_join!(
-            self.store.requests().state(),
+            self.store.requests().record(),
             self.store.keys().directory(),
             self.store.experiments().latest()
         )?;

@@ -120,7 +120,7 @@ impl Backups<'_> {
         wanted: Activation,
         author: Option<Author>,
     ) -> Result<(), PolicyError> {
-        let state = self.store.requests().state().await?;
+        let state = self.store.requests().record().await?;
         let version = wanted.version.max(state.version.next());
         // With its first time, a document yields to a newer one on a host that returns later.
         let origin = match state.version {
@@ -188,7 +188,7 @@ impl Backups<'_> {
                 .put(path::POLICY_CURRENT, &data, Some(version))
                 .await?;
         }
-        let mut state = self.store.requests().state().await?;
+        let mut state = self.store.requests().record().await?;
         if let Some(before) = requests.filter(|_| state.before == PolicyVersion(0)) {
             state.before = before;
             self.store.requests().replace(state).await?;

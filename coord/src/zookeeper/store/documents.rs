@@ -1,7 +1,7 @@
 //! Reads that are the same for the packet limits and for the requests file.
 
 use tokio::sync::watch;
-use weir_coord_core::trial::Trial;
+use weir_coord_core::revision::DocumentState;
 use weir_model::PolicyVersion;
 
 use super::{
@@ -10,6 +10,7 @@ use super::{
     requests::StoredRequests,
 };
 use crate::zookeeper::{
+    active_policy::ActivePolicy,
     origin::Origin,
     path,
     policy::{self, NO_LIMITS, PolicyError, unread},
@@ -22,19 +23,6 @@ pub enum DocumentKind {
     Limits,
     /// The requests file.
     Requests,
-}
-
-/// The version of a document that is in force.
-#[derive(Clone, Copy, Debug)]
-pub struct DocumentState {
-    /// Its number; 0 is none.
-    pub version: PolicyVersion,
-    /// The version that the last change has replaced. One of arms or of the portion does not count.
-    pub before: PolicyVersion,
-    /// Its trial.
-    pub trial: Option<Trial>,
-    /// True if another version is about to replace it. A trial may then have ended without a confirmation.
-    pub is_being_replaced: bool,
 }
 
 /// The two documents in force.
@@ -74,13 +62,7 @@ impl Documents<'_> {
     /// If it cannot be read.
     pub async fn state_of(self, kind: DocumentKind) -> Result<DocumentState, PolicyError> {
         if kind == DocumentKind::Requests {
-            let state = self.store.requests().state().await?;
-            return Ok(DocumentState {
-                version: state.version,
-                before: state.before,
-                trial: state.trial,
-                is_being_replaced: false,
-            });
+            return Ok(self.store.requests().record().await?.state());
         }
         let mut access = self.store.access();
         for _ in 0..MAX_ATTEMPTS {
@@ -88,15 +70,19 @@ impl Documents<'_> {
             let trial = policy::trial(&mut access).await?;
             // The trial has a znode of its own.
             if policy::current(&mut access).await?.0 == active {
-                return Ok(DocumentState {
-                    version: active.version,
-                    before: active.before,
-                    trial: trial.map(|(trial, _)| trial),
-                    is_being_replaced: active.next.is_some_and(|next| !next.is_for_arms),
-                });
+                return Ok(active.with_trial(trial.map(|(trial, _)| trial)));
             }
         }
         Err(contended())
+    }
+
+    /// Returns the record of the packet limits in force, after all earlier writes.
+    ///
+    /// # Errors
+    ///
+    /// If it cannot be read.
+    pub async fn active_limits(self) -> Result<ActivePolicy, PolicyError> {
+        Ok(policy::current(&mut self.store.access()).await?.0)
     }
 
     /// Returns the stored text and the origin of a version.
@@ -152,16 +138,10 @@ impl Documents<'_> {
     ///
     /// If they cannot be read.
     pub async fn in_force(self) -> Result<InForce, PolicyError> {
-        let (active, _) = policy::current(&mut self.store.access()).await?;
+        let active = self.active_limits().await?;
         let limits_version = active.version;
-        let limits = match limits_version {
-            PolicyVersion(0) => NO_LIMITS.to_owned(),
-            version => {
-                policy::document(&mut self.store.access(), path::POLICY, version)
-                    .await?
-                    .0
-            }
-        };
+        let (limits, _) =
+            policy::document(&mut self.store.access(), path::POLICY, limits_version).await?;
         let trial = policy::trial(&mut self.store.access()).await?;
         Ok(InForce {
             limits_version,
@@ -171,7 +151,7 @@ impl Documents<'_> {
             requests: self
                 .store
                 .requests()
-                .document(self.store.requests().state().await?.version)
+                .document(self.store.requests().record().await?.version)
                 .await?,
         })
     }

@@ -21,7 +21,7 @@ mod requests;
 mod revision;
 mod world;
 
-pub use documents::{DocumentKind, DocumentState, Documents, InForce};
+pub use documents::{DocumentKind, Documents, InForce};
 pub use edition::{Edition, Mark};
 pub use experiments::{Experiments, StoredExperiments};
 pub use handle::Store;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 use tonic::Status;
-use weir_coord::zookeeper::{DocumentKind, Edition, Mark};
+use weir_coord::zookeeper::{DocumentKind, Edition, Mark, Revisions as _};
 use weir_model::{PolicyVersion, time::millis};
 use weir_proto::{
     admin::v1,
@@ -85,7 +85,7 @@ impl Files {
         let mark = offer.edition.mark;
         for _ in 0..MAX_STEPS {
             let own = self.copy.editions().document(kind).await.map_err(status)?;
-            if own.state.is_being_replaced {
+            if own.state.is_being_replaced() {
                 break;
             }
             match next_step(&own, copied, &offer.edition) {
@@ -225,7 +225,8 @@ fn author_of(author: Option<&CopiedAuthor>) -> v1::Author {
 
 #[cfg(test)]
 mod tests {
-    use weir_coord::zookeeper::{DocumentState, Origin};
+    use weir_coord::zookeeper::Origin;
+    use weir_coord_core::revision::DocumentState;
     use weir_coord_core::trial::Trial;
 
     use super::*;
@@ -257,7 +258,7 @@ mod tests {
             version,
             before: FALLBACK,
             trial,
-            is_being_replaced: false,
+            next: None,
         };
         Document {
             kind: DocumentKind::Limits,

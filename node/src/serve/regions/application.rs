@@ -149,7 +149,7 @@ impl<'a> Application<'a> {
             .copy
             .store()
             .requests()
-            .state()
+            .record()
             .await
             .map_err(status)?
             .version;

@@ -4,12 +4,14 @@ mod mirror;
 mod trial;
 
 use serde::{Deserialize, Serialize};
-use weir_coord_core::trial::Trial;
-use weir_model::{PolicyVersion, time::millis};
+use weir_coord_core::{
+    revision::{DocumentState, RevisionError, trial_of},
+    trial::Trial,
+};
+use weir_model::PolicyVersion;
 use zookeeper_client::{Client, Error, MultiWriter};
 
 use super::handle::{MAX_ATTEMPTS, Store, contended, if_present};
-use crate::zookeeper::confirmation;
 use crate::zookeeper::link::parse;
 use crate::zookeeper::origin::{Author, Origin};
 use crate::zookeeper::path::{self, REQUESTS};
@@ -17,6 +19,7 @@ use crate::zookeeper::policy::{
     self, HISTORY_MAX, NO_LIMITS, PolicyEntry, PolicyError, Publication, RECORD_BYTES_MAX, json,
     unread,
 };
+use crate::zookeeper::{DocumentKind, Revisions, confirmation};
 
 /// The record `requests`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,6 +34,17 @@ pub struct RequestsState {
     /// The version of the znode when it was read; `None` if it does not exist.
     #[serde(skip)]
     znode: Option<i32>,
+}
+
+impl RequestsState {
+    pub(in crate::zookeeper) const fn state(self) -> DocumentState {
+        DocumentState {
+            version: self.version,
+            before: self.before,
+            trial: self.trial,
+            next: None,
+        }
+    }
 }
 
 /// One version of the document.
@@ -58,13 +72,68 @@ impl Store {
     }
 }
 
+impl Revisions for RequestsRevisions<'_> {
+    const KIND: DocumentKind = DocumentKind::Requests;
+
+    async fn state(&self) -> Result<DocumentState, PolicyError> {
+        Ok(self.record().await?.state())
+    }
+
+    async fn text(&self, version: PolicyVersion) -> Result<String, PolicyError> {
+        Ok(
+            policy::document(&mut self.store.access(), REQUESTS, version)
+                .await?
+                .0,
+        )
+    }
+
+    async fn publish(&self, publication: Publication) -> Result<PolicyVersion, PolicyError> {
+        self.publish_if(&publication, |_| Ok(())).await
+    }
+
+    async fn confirm(
+        &self,
+        version: Option<PolicyVersion>,
+        by: Option<Author>,
+    ) -> Result<PolicyVersion, PolicyError> {
+        for _ in 0..MAX_ATTEMPTS {
+            let mut state = self.record().await?;
+            let current = trial_of(state.trial.take(), version)?.version;
+            let path = path::origin_in(REQUESTS, current);
+            let origin = confirmation::origin(&mut self.store.access(), &path).await?;
+            let origin = by.clone().map(|by| origin.confirmed(by));
+            let record = json(&state);
+            let proofs = [(REQUESTS, Some(&record[..]))];
+            let written = self.store.write_proven(&proofs, |writer| {
+                self.store.add_put(writer, REQUESTS, &record, state.znode)?;
+                match &origin {
+                    Some((data, version @ Some(_))) => writer.add_set_data(&path, data, *version),
+                    _ => Ok(()),
+                }
+            });
+            if written.await? {
+                tracing::info!(version = %current, "requests document confirmed");
+                return Ok(current);
+            }
+        }
+        Err(contended())
+    }
+
+    async fn history(&self) -> Result<Vec<PolicyEntry>, PolicyError> {
+        match self.record().await?.version {
+            PolicyVersion(0) => Ok(Vec::new()),
+            in_force => policy::history(&mut self.store.access(), REQUESTS, in_force).await,
+        }
+    }
+}
+
 impl RequestsRevisions<'_> {
-    /// Returns the version in force, after all earlier writes.
+    /// Returns the record, after all earlier writes.
     ///
     /// # Errors
     ///
     /// If it cannot be read.
-    pub async fn state(self) -> Result<RequestsState, PolicyError> {
+    pub async fn record(self) -> Result<RequestsState, PolicyError> {
         self.store
             .caught_up(
                 "the requests file",
@@ -116,36 +185,11 @@ impl RequestsRevisions<'_> {
         })
     }
 
-    /// Returns the stored versions, latest first. Only the last [`HISTORY_MAX`] are kept.
-    ///
-    /// # Errors
-    ///
-    /// If they cannot be read.
-    pub async fn history(self) -> Result<Vec<PolicyEntry>, PolicyError> {
-        match self.state().await?.version {
-            PolicyVersion(0) => Ok(Vec::new()),
-            in_force => policy::history(&mut self.store.access(), REQUESTS, in_force).await,
-        }
-    }
-
-    /// Puts a document in force, and returns its version.
-    ///
-    /// # Errors
-    ///
-    /// [`PolicyError`] tells if anything was changed.
-    pub async fn publish(self, publication: &Publication) -> Result<PolicyVersion, PolicyError> {
-        self.publish_if(publication, |state| match state.trial {
-            Some(trial) if !publication.ends_trial => Err(PolicyError::OnTrial(trial.version)),
-            _ => Ok(()),
-        })
-        .await
-    }
-
-    /// Publishes in a transaction that fails unless the record still passes `check`.
+    /// Publishes in a transaction that fails unless the record still admits that, and passes `check`.
     pub(super) async fn publish_if(
         self,
         publication: &Publication,
-        check: impl Fn(RequestsState) -> Result<(), PolicyError>,
+        check: impl Fn(RequestsState) -> Result<(), RevisionError>,
     ) -> Result<PolicyVersion, PolicyError> {
         let Publication {
             document,
@@ -158,17 +202,12 @@ impl RequestsRevisions<'_> {
         if bytes > RECORD_BYTES_MAX {
             return Err(PolicyError::TooLarge { bytes });
         }
-        let trial = trial.map(|within| Trial {
-            version,
-            fallback: expected,
-            left_ms: millis(within),
-        });
+        let trial = trial.map(|within| Trial::begin(version, expected, within));
         for _ in 0..MAX_ATTEMPTS {
-            let state = self.state().await?;
-            if state.version != expected {
-                let current = state.version;
-                return Err(PolicyError::Conflict { expected, current });
-            }
+            let state = self.record().await?;
+            state
+                .state()
+                .check_publication(expected, publication.ends_trial)?;
             check(state)?;
             if self
                 .add_version(state, version, document, origin, trial)
@@ -226,42 +265,6 @@ impl RequestsRevisions<'_> {
                     .try_for_each(|(path, data)| self.store.add_put(writer, path, data, None))
             })
             .await
-    }
-
-    /// Keeps the version on trial, if it is this one, records who confirmed it, and returns it.
-    ///
-    /// # Errors
-    ///
-    /// [`PolicyError`] tells if anything was changed.
-    pub async fn confirm(
-        self,
-        version: Option<PolicyVersion>,
-        by: Option<Author>,
-    ) -> Result<PolicyVersion, PolicyError> {
-        for _ in 0..MAX_ATTEMPTS {
-            let mut state = self.state().await?;
-            let current = state.trial.take().ok_or(PolicyError::NoTrial)?.version;
-            if let Some(expected) = version.filter(|version| *version != current) {
-                return Err(PolicyError::Conflict { expected, current });
-            }
-            let path = path::origin_in(REQUESTS, current);
-            let origin = confirmation::origin(&mut self.store.access(), &path).await?;
-            let origin = by.clone().map(|by| origin.confirmed(by));
-            let record = json(&state);
-            let proofs = [(REQUESTS, Some(&record[..]))];
-            let written = self.store.write_proven(&proofs, |writer| {
-                self.store.add_put(writer, REQUESTS, &record, state.znode)?;
-                match &origin {
-                    Some((data, version @ Some(_))) => writer.add_set_data(&path, data, *version),
-                    _ => Ok(()),
-                }
-            });
-            if written.await? {
-                tracing::info!(version = %current, "requests document confirmed");
-                return Ok(current);
-            }
-        }
-        Err(contended())
     }
 
     /// Writes a changed record. Returns false if the znode has changed since it was read.

@@ -6,13 +6,15 @@
 use std::{sync::Arc, time::Duration};
 
 use tokio::{sync::watch, time::timeout};
-use weir_coord_core::trial::{Countdown, Trial, TrialAction};
+use weir_coord_core::{
+    revision::trial_of,
+    trial::{Countdown, Trial, TrialAction},
+};
 use weir_model::{Nanos, PolicyVersion};
 
 use super::{RequestsRevisions, RequestsState};
 use crate::zookeeper::{
-    SavedTrial,
-    origin::Origin,
+    Revisions, SavedTrial,
     policy::{PolicyError, Publication},
 };
 
@@ -64,15 +66,12 @@ impl RequestsRevisions<'_> {
 
     /// Puts the version before a trial in force again, unless that trial is over.
     async fn expire(self, version: PolicyVersion) -> Result<(), PolicyError> {
-        let fallback = running(self.state().await?, version)?.fallback;
-        let publication = Publication {
-            origin: Origin {
-                restores: Some(fallback),
-                ..Origin::default()
-            },
-            ..Publication::new(self.document(fallback).await?.text, version)
-        };
-        let is_unconfirmed = |state| running(state, version).map(drop);
+        let running = |state: RequestsState| trial_of(state.trial, Some(version));
+        let fallback = running(self.record().await?)?.fallback;
+        let publication =
+            Publication::rollback(self.text(fallback).await?, fallback, version, None);
+        // A confirmation may come between.
+        let is_unconfirmed = |state| running(state).map(drop);
         let restored = self.publish_if(&publication, is_unconfirmed).await?;
         tracing::warn!(%version, %fallback, %restored, "requests document rolled back: not confirmed in time");
         Ok(())
@@ -80,16 +79,11 @@ impl RequestsRevisions<'_> {
 
     /// Stores the remaining time, for nodes that start later.
     async fn note(self, trial: Trial) -> Result<(), PolicyError> {
-        let mut state = self.state().await?;
-        if running(state, trial.version)?.left_ms > trial.left_ms {
+        let mut state = self.record().await?;
+        if trial_of(state.trial, Some(trial.version))?.left_ms > trial.left_ms {
             state.trial = Some(trial);
             self.replace(state).await?;
         }
         Ok(())
     }
-}
-
-fn running(state: RequestsState, version: PolicyVersion) -> Result<Trial, PolicyError> {
-    let trial = state.trial.filter(|trial| trial.version == version);
-    trial.ok_or(PolicyError::NoTrial)
 }
