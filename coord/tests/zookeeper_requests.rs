@@ -40,8 +40,8 @@ async fn one_of_two_concurrent_changes_wins_and_old_versions_are_deleted() {
     for before in (0..last).map(PolicyVersion) {
         let [first, second] = ["one", "two"].map(|text| Publication::new(text, before));
         let (winner, error) = match tokio::join!(
-            one.requests().publish(first.clone()),
-            two.requests().publish(second.clone())
+            async { one.requests().publish(first.clone()).await },
+            async { two.requests().publish(second.clone()).await }
         ) {
             (Ok(_), Err(error)) => ("one", error),
             (Err(error), Ok(_)) => ("two", error),

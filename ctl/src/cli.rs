@@ -16,7 +16,7 @@ use std::{ffi::OsString, path::PathBuf, time::Duration};
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use weir_language::quantity;
-use weir_model::world::{MAX_NAME_BYTES, is_region_name};
+use weir_model::regions::{MAX_NAME_BYTES, is_region_name};
 use weir_tls::FleetSecret;
 
 pub(crate) use self::{

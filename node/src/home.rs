@@ -23,7 +23,7 @@ const CONFIRMATION_PERIOD_MS: u64 = 3_600_000;
 pub(crate) const STATE_FILE: &str = "node.json";
 /// The files with data of a fleet, beside the rows of experiments.
 const DATA_OF_A_FLEET: [&str; 5] = [
-    crate::world::FILE,
+    crate::regions::world::FILE,
     crate::requests::FILE,
     crate::requests::REVOKED_FILE,
     crate::bans::FILE,

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use thiserror::Error;
-use weir_model::{ban::banned_prefix, prefix::Prefix, world::is_region_name};
+use weir_model::{ban::banned_prefix, prefix::Prefix, regions::is_region_name};
 
 use crate::{WireError, gate::v1::FeedBan};
 

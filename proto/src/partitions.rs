@@ -11,14 +11,13 @@ use prost::Message as _;
 use weir_model::{
     Nanos, NodeId, Term,
     health::{GateHealth, ProcessHealth},
-    partition::HostVerdict,
     partition::{
-        Gap, Gate, GateId, GateLease, GatePhase, GateReport, Heritage, HostGates, MAX_GAPS,
-        MAX_GATES_PER_HOST, MAX_NAMED_GATES, PARTITIONS, Partition, Replica, Row, RowEvent,
-        RowEventKind, StoreId, Table, Version,
+        Gap, Gate, GateId, GateLease, GatePhase, GateReport, Heritage, HostGates, HostVerdict,
+        MAX_GAPS, MAX_GATES_PER_HOST, MAX_NAMED_GATES, PARTITIONS, Partition, Replica, Row,
+        RowEvent, RowEventKind, StoreId, Table, Version,
     },
+    regions::{Portion, Span, WorldSeed},
     time::nanos_of,
-    world::{Portion, Span, WorldSeed},
 };
 
 use self::v1::row_event::Kind;

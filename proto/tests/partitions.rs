@@ -12,7 +12,7 @@ use weir_model::{
     partition::{
         Gate, GateId, GatePhase, GateReport, Heritage, Partition, Row, StoreId, Table, Version,
     },
-    world::{Places, Portion, WorldSeed},
+    regions::{Places, Portion, WorldSeed},
 };
 use weir_proto::partitions::v1;
 

@@ -5,7 +5,7 @@ use prost::Message as _;
 use uuid::Uuid;
 use weir_model::{
     FleetId,
-    world::{Places, Region, WorldNews, WorldRecord, WorldSeed},
+    regions::{Places, Region, WorldNews, WorldRecord, WorldSeed},
 };
 use weir_proto::regions::v1;
 

@@ -1,8 +1,8 @@
 //! Worldwide limits in several regions, in short: `cargo xtask sim --regions 3` plays more.
 
 use weir_coord_core::{
+    regions::{RegionState, records},
     rules::{Mutation, Rules},
-    world::{RegionState, records},
 };
 use weir_sim::{
     Defect, Settings,

@@ -6,7 +6,7 @@ use weir_gate_core::{
     Boundaries, Call, Clearing, Grant, Limit, MAX_ESTIMATES, MAX_OPEN_CALLS, Purpose,
     REGION_TIMEOUT, Remote, Sharing, TICK, Verdict,
 };
-use weir_model::world::Places;
+use weir_model::regions::Places;
 use weir_sim::tokens::{Decided, Envelope, Exchange, Figures, Flow, Letter};
 
 pub(crate) const US: usize = 0;

@@ -18,7 +18,7 @@ use weir_model::{
         Gate, GateId, GateLease, GatePhase, GateReport, HostGates, Partition, Row, StoreId, Table,
         Version,
     },
-    world::Portion,
+    regions::Portion,
 };
 
 const TIMING: Timing = Timing::DEFAULT;

@@ -1,7 +1,7 @@
 //! The wheel of a world, and portions over time. The model checker and the simulator test rule 25.
 
 use proptest::prelude::*;
-use weir_model::world::{MAX_REGIONS, Places, Portion, WorldSeed};
+use weir_model::regions::{MAX_REGIONS, Places, Portion, WorldSeed};
 
 /// Returns from 2 to 16 portions that add up to 100.
 fn percents() -> impl Strategy<Value = Vec<u32>> {

@@ -27,7 +27,7 @@ use weir_model::{
     loans::LoanNews,
     message::{FromNode, ToNode},
     partition::PARTITIONS,
-    world::WorldRecord,
+    regions::WorldRecord,
 };
 
 use crate::{

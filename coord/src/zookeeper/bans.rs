@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize, Serializer};
-use weir_model::{FleetId, ban::banned_prefix, prefix::Prefix, world::is_region_name};
+use weir_model::{FleetId, ban::banned_prefix, prefix::Prefix, regions::is_region_name};
 use weir_proto::bans::{MAX_BANS, check_label};
 
 use super::{

@@ -25,9 +25,9 @@ use super::{
     check::{read_list, verdict},
     confirm::option_of,
     questions::reply_at,
-    reading, reporting,
+    reading, regions, reporting,
     unclear::{OrAdvise as _, is_unclear},
-    warn, with_client, world,
+    warn, with_client,
 };
 use crate::{
     FAILED,
@@ -95,7 +95,7 @@ fn hand_over(
         }
     };
     let is_regions_file = FileKind::of(&document) == Some(FileKind::Regions);
-    if let Some(misuse) = world::misuse_of_apply(is_regions_file, &request, &of_regions) {
+    if let Some(misuse) = regions::misuse_of_apply(is_regions_file, &request, &of_regions) {
         eprintln!("weir: {file}: {misuse}");
         return Ok(ExitCode::from(WRONG_USAGE));
     }
@@ -105,7 +105,7 @@ fn hand_over(
             dry_run: request.dry_run,
             ..of_regions
         };
-        return world::apply(cli, file, request);
+        return regions::apply(cli, file, request);
     }
     let request = v1::ApplyRequest {
         document,

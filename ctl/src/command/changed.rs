@@ -5,7 +5,7 @@ use std::{process::ExitCode, time::Duration};
 use serde::Serialize;
 use weir_proto::regions::v1::Subject;
 
-use super::{print_json, with_runtime, world::Spread};
+use super::{print_json, regions::Spread, with_runtime};
 use crate::{
     FAILED,
     cli::{Cli, Document},

@@ -11,7 +11,7 @@ use weir_model::{
     Amount, Cost, Limit, Policy,
     names::join_names,
     policy::{Fragments, Mode, OnExpiry, Promise, Unparsed},
-    world::{RegionsFile, scope_name},
+    regions::{RegionsFile, scope_name},
 };
 use weir_proto::admin::v1;
 

@@ -7,9 +7,8 @@ use weir_proto::admin::v1;
 use super::{
     ask, ask_requests,
     changed::{Changed, subject_of},
-    history,
+    history, regions,
     unclear::{OrAdvise as _, REPEAT},
-    world,
 };
 use crate::{
     author::author,
@@ -42,8 +41,8 @@ pub(super) fn run(cli: &Cli, arguments: &Confirm) -> anyhow::Result<ExitCode> {
     if let Some(trial) = other_trial(cli, document) {
         eprintln!("weir: that was {}; {trial}", document.title());
     }
-    let is_regional = cli.region.is_some() && !world::names_source(cli);
-    if is_regional && world::is_on_trial_at_source(cli, subject_of(document)) {
+    let is_regional = cli.region.is_some() && !regions::names_source(cli);
+    if is_regional && regions::is_on_trial_at_source(cli, subject_of(document)) {
         eprintln!(
             "weir: warning: the source's revision is still on trial; this region follows its rollback, unless \
              `weir confirm --document {}` keeps it in all regions",

@@ -10,7 +10,7 @@ use std::{fmt::Write as _, net::IpAddr, process::ExitCode};
 
 use weir_proto::admin::v1;
 
-use super::{print_json, with_client, world::WorldLimits};
+use super::{print_json, regions::WorldLimits, with_client};
 use crate::{
     cli::Cli,
     client::ClientError,

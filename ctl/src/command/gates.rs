@@ -14,7 +14,7 @@ use weir_traffic::{
 
 use super::{
     questions::{connect, object_on},
-    with_runtime, world,
+    regions, with_runtime,
 };
 use crate::{
     cli::Cli,
@@ -265,7 +265,10 @@ impl Gates {
             table.row(texts.map(Cell::from).into_iter().chain([undecided]));
         }
         if self.has_limits() {
-            print!("\n{table}{}", world::note_on_request_limits(&self.figures));
+            print!(
+                "\n{table}{}",
+                regions::note_on_request_limits(&self.figures)
+            );
         }
         self.print_actions();
         if self.figures.gates_left_out > 0 {

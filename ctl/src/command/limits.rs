@@ -9,7 +9,7 @@ use super::{
     ask,
     gates::Gates,
     heavy_keys, print_json,
-    world::{WorldLimits, note_on_packet_limits},
+    regions::{WorldLimits, note_on_packet_limits},
 };
 use crate::{
     cli::{self, Cli},

@@ -24,6 +24,7 @@ mod nodes;
 mod questions;
 mod quick_start;
 mod reference;
+mod regions;
 mod register;
 mod replay;
 mod replay_requests;
@@ -39,7 +40,6 @@ mod top;
 mod unclear;
 mod usage;
 mod voters;
-mod world;
 
 use std::process::ExitCode;
 
@@ -60,7 +60,7 @@ const WRONG_USAGE: u8 = 2;
 
 /// Runs the command.
 pub(crate) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
-    if let Some(misuse) = world::misuse_of_region(cli).or_else(|| misuse_of_node(cli)) {
+    if let Some(misuse) = regions::misuse_of_region(cli).or_else(|| misuse_of_node(cli)) {
         eprintln!("weir: {misuse}");
         return Ok(ExitCode::from(WRONG_USAGE));
     }
@@ -179,7 +179,7 @@ fn ask_requests<T>(
     with_runtime(async {
         let client = client::connect_to_requests(cli, cli.timeout).await?;
         let reply = request(client).await.map_err(ClientError::from)?;
-        world::warn_of_missing_source(&reply);
+        regions::warn_of_missing_source(&reply);
         Ok(reply.into_inner())
     })
 }

@@ -20,7 +20,7 @@ use weir_proto::{
     },
 };
 
-use super::{WRONG_USAGE, ask_requests, explain as packets, key, with_runtime, world};
+use super::{WRONG_USAGE, ask_requests, explain as packets, key, regions, with_runtime};
 use crate::{
     address::Address,
     cli::{Cli, Explain, Explained, is_method},
@@ -138,7 +138,7 @@ fn explain_call(cli: &Cli, action: &str, fields: Vec<String>) -> anyhow::Result<
 /// Returns a gate's explanation, with the counters of its worldwide limits in all regions.
 fn explanation(cli: &Cli, question: &Kind) -> anyhow::Result<GateReply> {
     let own = reply_to(cli, question.clone());
-    let (mut reply, counters) = world::with_counters(cli, question, own)?;
+    let (mut reply, counters) = regions::with_counters(cli, question, own)?;
     reply
         .text
         .extend(counters.lines().flat_map(|line| ["\n", line]));

@@ -9,8 +9,8 @@ use weir_traffic::figures::Figures;
 
 use super::{
     questions::{NO_GATE_OF_USER, gate_of_file, print, reply_at, reply_to},
+    regions,
     unclear::OrAdvise as _,
-    world,
 };
 use crate::{cli::Cli, records_file::RecordsFile};
 
@@ -30,7 +30,7 @@ pub(super) fn run(
     });
     let Some(file) = file else {
         let own = reply_to(cli, question.clone()).or_advise(CHECK_COUNT)?;
-        return world::reset_elsewhere(cli, &question, &own);
+        return regions::reset_elsewhere(cli, &question, &own);
     };
     let requests = RecordsFile::of_overrides(file)?.requests()?;
     let mut names = Vec::from_iter(requests.limits.iter().map(|limit| &*limit.name));

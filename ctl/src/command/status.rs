@@ -10,7 +10,7 @@ use super::{
     ask, ask_requests_version,
     gates::Gates,
     print_json,
-    world::{self, Regions},
+    regions::{self, Regions},
 };
 use crate::{
     FAILED,
@@ -39,7 +39,7 @@ pub(super) fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
     let reported = reported_version(&reply);
     let served_version = LazyCell::new(|| reported.or_else(|| ask_requests_version(cli)));
     let portions = reply.limits.iter().map(|limit| (&limit.name, limit.world));
-    let note = world::note_on_packet_limits(portions);
+    let note = regions::note_on_packet_limits(portions);
     let mut status = with_problems_of_gates(reply, &gates, || *served_version);
     audit.inspect(|audit| status.add_audit(audit));
     for line in status.problems.iter_mut().chain(&mut status.warnings) {

@@ -172,7 +172,7 @@ impl LimitRow {
             allows: limit.describe(limit.allowance),
             burst: is_rate.then(|| limit.allowance.capacity()),
             promise: if limit.is_strict { "strict" } else { "elastic" },
-            scope: weir_model::world::scope_name(limit.is_worldwide),
+            scope: weir_model::regions::scope_name(limit.is_worldwide),
             plans: plans.collect(),
             notes: notes(limit),
         }

@@ -11,8 +11,8 @@ use std::{
 use serde::Serialize;
 use weir_model::{
     exposition::{Exposition, Kind},
+    regions::MAX_REGIONS,
     requests::RequestLimit,
-    world::MAX_REGIONS,
 };
 use weir_traffic::heavy_keys::HeavyKeys;
 

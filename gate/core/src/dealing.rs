@@ -8,8 +8,8 @@ use core::{num::NonZeroU64, time::Duration};
 
 use weir_bucket::mix;
 use weir_model::{
+    regions::{Places, Portion, WorldSeed},
     time::millis,
-    world::{Places, Portion, WorldSeed},
 };
 
 use crate::{

@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use tokio::time::timeout;
 use weir_gate_core::Key;
-use weir_model::world::Portion;
+use weir_model::regions::Portion;
 use weir_node_client::connect;
 use weir_proto::regions::v1::{KeyReset, resets_client::ResetsClient};
 

@@ -3,7 +3,7 @@
 use std::{iter, sync::LazyLock};
 
 use weir_gate_core::Key;
-use weir_model::world::WorldSeed;
+use weir_model::regions::WorldSeed;
 
 /// The end of each value. No text contains this byte, so different lists never hash the same bytes.
 const SEPARATOR: u8 = 0xff;

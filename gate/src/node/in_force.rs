@@ -11,8 +11,8 @@ use weir_language::{
     requests::{self, Scope},
 };
 use weir_model::{
+    regions::Portion,
     requests::{ApiKey, Override},
-    world::Portion,
 };
 use weir_proto::gate::v1::{FeedDocument, FeedShard, FeedUpdate};
 use weir_proxy::Gateway;

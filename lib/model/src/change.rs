@@ -5,7 +5,7 @@ use core::fmt::Display;
 
 use crate::{
     policy::{Cost, FleetSettings, Limit, Policy, PortRange, TcpFlags},
-    world::scope_name,
+    regions::scope_name,
 };
 
 /// The name under which changes of the fleet's settings are listed among the limits. It is not a

@@ -28,13 +28,13 @@ pub mod partition;
 pub mod policy;
 pub mod prefetch;
 pub mod prefix;
+pub mod regions;
 pub mod register;
 pub mod requests;
 pub mod rows;
 pub mod shared;
 pub mod time;
 pub mod usage;
-pub mod world;
 
 pub use amount::{Amount, FirstTokens, Scale, Units, UnitsPerSecond};
 pub use document::PolicyDocument;

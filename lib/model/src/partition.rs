@@ -10,9 +10,9 @@ use crate::{
     clock::FleetClock,
     health::GateHealth,
     identity::{NodeId, Term},
+    regions::Portion,
     shared::Shared,
     time::Nanos,
-    world::Portion,
 };
 
 /// The number of partitions.

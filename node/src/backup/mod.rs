@@ -2,6 +2,5 @@
 
 mod restore;
 mod service;
-mod world;
 
 pub use service::BackupsService;

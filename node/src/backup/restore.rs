@@ -11,13 +11,14 @@ use weir_coord::zookeeper::{
     table::{Change, ChangeError, Outcome, Row},
 };
 use weir_language::splits;
-use weir_model::world::WorldRecord;
+use weir_model::regions::WorldRecord;
 use weir_proto::admin::v1::{self, admin_server::Admin as _};
 use weir_system::in_background;
 
-use super::{service::wait_for_store, world};
+use super::service::wait_for_store;
 use crate::{
     bans::Bans,
+    regions::backup as world,
     requests::{LocalCopy, status},
     rpc::author,
     serve::admin::AdminService,

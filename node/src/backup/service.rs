@@ -21,9 +21,10 @@ use weir_proto::{
 use weir_system::unix_time;
 use weir_tls::Role;
 
-use super::{restore::restore, world};
+use super::restore::restore;
 use crate::{
     bans::Bans,
+    regions::backup as world,
     requests::{LocalCopy, status},
     rpc::{RequestSender, author::set_author, permission::check_permission},
     serve::admin::AdminService,

@@ -10,7 +10,8 @@ use weir_coord::zookeeper::{
 use weir_model::prefix::Prefix;
 use weir_system::in_background;
 
-use super::{protection::Protection, regions::Regions};
+use super::protection::Protection;
+use crate::regions::bans::Regions;
 
 /// The banned prefixes of one shard in their order, each with its latest end in milliseconds since 1970.
 pub(crate) type BannedPrefixes = Arc<[(Prefix, u64)]>;

@@ -16,7 +16,8 @@ use weir_proto::{
     bans::{MAX_BANS, check_label, split_listed_origin},
 };
 
-use super::{InForce, Protection, regions::Regions, store::Changed};
+use super::{InForce, Protection, store::Changed};
+use crate::regions::bans::Regions;
 
 /// Checks all entries of a request. The error names the first invalid one.
 pub(super) fn check_all<Entry, T>(

@@ -8,7 +8,6 @@ mod feed;
 mod in_force;
 mod messages;
 mod protection;
-mod regions;
 mod room;
 mod saved;
 mod selection;
@@ -32,8 +31,10 @@ pub(crate) use saved::FILE;
 pub use service::BansService;
 pub(crate) use store::{BanStore, Changed};
 
-use crate::{config::ManagementEntry, world::World};
-use regions::Regions;
+use crate::{
+    config::ManagementEntry,
+    regions::{bans::Regions, world::World},
+};
 use saved::SavedFile;
 
 /// The origin under which replies list a ban by `ban_for`.

@@ -50,7 +50,7 @@ impl Protection {
     }
 
     /// Adds the addresses by which regions reach each other.
-    pub(super) fn with_nodes(&self, nodes: impl IntoIterator<Item = Prefix>) -> Self {
+    pub(crate) fn with_nodes(&self, nodes: impl IntoIterator<Item = Prefix>) -> Self {
         let nodes = nodes.into_iter().map(|prefix| Protected {
             prefix,
             setting: Setting::Nodes,

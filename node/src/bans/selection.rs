@@ -1,15 +1,13 @@
 //! The bans that a request removes, in this fleet and in other regions.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use weir_coord::zookeeper::{Ban, table::Change};
 use weir_model::prefix::Prefix;
-use weir_proto::{
-    admin::v1::{self, UnbanReach},
-    bans::split_listed_origin,
-};
+use weir_proto::{admin::v1::UnbanReach, bans::split_listed_origin};
 
-use super::{InForce, LIMIT_ORIGIN, regions::Regions};
+use super::{InForce, LIMIT_ORIGIN};
+use crate::regions::bans::{Elsewhere, Regions};
 
 /// See the [module](self).
 #[derive(Default)]
@@ -22,15 +20,6 @@ pub(super) struct Selected {
     /// Those prefixes, and the ones with the origin of bans by `ban_for`.
     pub(super) of_limits: BTreeSet<Prefix>,
     pub(super) elsewhere: Elsewhere,
-}
-
-/// The part of a request that goes to the other regions.
-#[derive(Default)]
-pub(super) struct Elsewhere {
-    /// The selectors, with their origins as listed.
-    pub(super) selectors: Vec<v1::BanSelector>,
-    /// The other regions, each with the selected prefixes that it is known or said to have banned.
-    pub(super) regions: BTreeMap<String, BTreeSet<Prefix>>,
 }
 
 impl Selected {
@@ -106,28 +95,6 @@ impl Selected {
                 stored
             }
             UnbanReach::Unspecified | UnbanReach::AsWritten => origin,
-        }
-    }
-}
-
-impl Elsewhere {
-    fn add<'r>(
-        &mut self,
-        prefix: Prefix,
-        origin: Option<&str>,
-        banned_by: impl IntoIterator<Item = &'r str>,
-    ) {
-        if self.regions.is_empty() {
-            return;
-        }
-        self.selectors.push(v1::BanSelector {
-            prefix: prefix.to_string(),
-            origin: origin.map(str::to_owned),
-        });
-        for region in banned_by {
-            if let Some(prefixes) = self.regions.get_mut(region) {
-                prefixes.insert(prefix);
-            }
         }
     }
 }

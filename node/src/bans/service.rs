@@ -20,13 +20,16 @@ use weir_tls::Role;
 use super::{
     Bans,
     messages::{self, Admitted},
-    regions, room,
+    room,
     selection::Selected,
     store::Changed,
 };
-use crate::rpc::{
-    DaemonRequest, RequestSender, ask, author::set_author, permission::check_permission,
-    worker::OnWorker,
+use crate::{
+    regions::bans as regions,
+    rpc::{
+        DaemonRequest, RequestSender, ask, author::set_author, permission::check_permission,
+        worker::OnWorker,
+    },
 };
 
 /// Maximum number of bans in one part of a list.

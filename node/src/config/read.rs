@@ -11,7 +11,7 @@ use weir_language::{
 use weir_loader::Sizes;
 use weir_model::{
     NodeId,
-    world::{MAX_NAME_BYTES, is_region_name},
+    regions::{MAX_NAME_BYTES, is_region_name},
 };
 
 use super::{

@@ -72,10 +72,10 @@ use crate::{
     fleet_traffic::FleetTraffic,
     home::SavedHome,
     judging::{Judging, PendingTallies},
+    regions::world::World,
     requests::{LocalCopy, OldGates},
     rpc::{DaemonRequest, Leader, Reply},
     serve::gate::Leases,
-    world::World,
 };
 use alone::LocalChange;
 use bans::BanWriter;

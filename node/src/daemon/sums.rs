@@ -6,7 +6,7 @@ use weir_coord_core::leader::{MemberView, ShareView};
 use weir_model::{
     Amount, Limit, UnitsPerSecond,
     policy::{Mode, OnExpiry},
-    world::Places,
+    regions::Places,
 };
 use weir_proto::admin::v1;
 

@@ -15,15 +15,15 @@ use weir_language::{
 };
 use weir_model::{
     experiment::Record,
+    regions::Portion,
     requests::{Override, Requests, RevokedKeys, Service},
-    world::Portion,
 };
 
 use super::{
     revoked,
     saved::{Saved, SavedFile},
 };
-use crate::{editions::Editions, world::World};
+use crate::regions::{editions::Editions, world::World};
 
 /// Time between two attempts to read the record of the world. A new document with worldwide limits waits meanwhile.
 const RECORD_RETRY_PAUSE: Duration = Duration::from_millis(250);

@@ -7,7 +7,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 use weir_coord::zookeeper::table::{Row, SHARDS, Shard, Snapshot};
 use weir_language::json_lines;
-use weir_model::world::Portion;
+use weir_model::regions::Portion;
 use weir_proto::gate::v1::{
     BanReceipt, ConfirmBansReply, FeedDocument, FeedRequest, FeedShard, FeedUpdate,
     feed_server::{Feed, FeedServer},

@@ -12,7 +12,7 @@ use weir_proto::{admin::v1, import::Assembly};
 use weir_system::in_background;
 
 use super::{copy::LocalCopy, versions::status};
-use crate::editions::Subject;
+use crate::regions::editions::Subject;
 
 /// An import goes on if its client stops waiting. Its repetition waits here, so that their writes do not conflict.
 static TURN: Mutex<()> = Mutex::const_new(());

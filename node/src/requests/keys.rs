@@ -7,7 +7,7 @@ use weir_model::requests::ApiKey;
 use weir_proto::admin::v1;
 
 use super::{copy::LocalCopy, versions::status};
-use crate::editions::Subject;
+use crate::regions::editions::Subject;
 
 impl LocalCopy {
     pub(super) async fn add_key(

@@ -24,7 +24,7 @@ use super::{
     copy::{LocalCopy, RequestsDocument},
     versions::status,
 };
-use crate::{editions::Subject, rpc::unknown_result};
+use crate::{regions::editions::Subject, rpc::unknown_result};
 
 /// Maximum number of overrides in one part of a list.
 const OVERRIDES_PER_PART: usize = 512;

@@ -3,7 +3,7 @@
 use std::vec;
 
 use tonic::{Request, Response, Status, Streaming};
-use weir_model::{PolicyVersion, requests::ApiKey};
+use weir_model::requests::ApiKey;
 use weir_proto::{
     MAX_MESSAGE_BYTES,
     admin::v1::{
@@ -15,7 +15,7 @@ use weir_tls::Role;
 
 use super::{copy::LocalCopy, import, versions::status};
 use crate::rpc::{
-    author::{self, set_author},
+    author::set_author,
     permission::{check_dry_run, check_permission, role_to_apply},
     revisions,
     worker::OnWorker,

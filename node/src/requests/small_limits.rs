@@ -9,8 +9,8 @@ use weir_language::{
     requests,
 };
 use weir_model::{
+    regions::{Places, WorldRecord},
     requests::Override,
-    world::{Places, WorldRecord},
 };
 use weir_system::in_background;
 

@@ -2,7 +2,6 @@
 
 use tonic::{Request, Status};
 use weir_coord::zookeeper::{Author, Origin};
-use weir_model::PolicyVersion;
 use weir_proto::admin::v1;
 use weir_tls::{FleetSecret, Identity, Peer};
 

@@ -51,7 +51,10 @@ use crate::{
     home::{self, SavedHome},
     judging::{Judging, PendingTallies},
     privileges::Unprivileged,
-    replication::{copy_bans, copy_documents},
+    regions::{
+        replication::{copy_bans, copy_documents},
+        world::World,
+    },
     requests::{LocalCopy, follow_strict_since},
     rpc::MAX_WAITING_REQUESTS,
     serve::{
@@ -61,7 +64,6 @@ use crate::{
         traffic,
     },
     version::Commit,
-    world::World,
 };
 
 /// Maximum time that a stopping daemon waits for ZooKeeper to end its session.

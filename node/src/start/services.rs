@@ -22,7 +22,10 @@ use crate::{
     bans::{Bans, BansService},
     experiments::ExperimentsService,
     judging::CountsService,
-    replication::{BanCopiesService, DocumentsService},
+    regions::{
+        replication::{BanCopiesService, DocumentsService},
+        serve::{IncomingResets, LinkService, OutgoingResets, RegionsService, RelayLayer},
+    },
     requests::{FeedService, LocalCopy, OldGates, RequestsService, services_of},
     rpc::RequestSender,
     serve::{
@@ -34,9 +37,7 @@ use crate::{
         locks::LocksService,
         offenders::OffendersService,
         questions::QuestionsService,
-        regions::{LinkService, RegionsService, RelayLayer},
         registration::RegistrationService,
-        resets::{IncomingResets, OutgoingResets},
     },
 };
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use weir_model::{
     FleetId,
-    world::{
+    regions::{
         MAX_ADDRESS_BYTES, MAX_FORMER_FLEETS, MAX_NODES, MAX_REGIONS, MIN_REGIONS, Places, Region,
         WorldNews, WorldRecord, WorldSeed, is_region_name,
     },

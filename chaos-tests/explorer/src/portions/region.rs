@@ -3,13 +3,13 @@
 use std::collections::HashMap;
 
 use weir_coord_core::{
+    regions::{RegionState, records},
     rules::Rules,
-    world::{RegionState, records},
 };
 use weir_model::{
     health::MAX_CLOCK_SKEW,
+    regions::{Places, WorldNews},
     time::millis,
-    world::{Places, WorldNews},
 };
 use weir_sim::regions::files::{NAMES, file, fleet_id};
 

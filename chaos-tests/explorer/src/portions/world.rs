@@ -1,6 +1,6 @@
 //! The state of all regions and of the links between them, with its actions and invariants.
 
-use weir_model::world::Places;
+use weir_model::regions::Places;
 use weir_sim::regions::files::{NAMES, fleet_id, founded};
 
 use super::{

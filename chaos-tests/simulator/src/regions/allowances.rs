@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use weir_model::{Nanos, world::Places};
+use weir_model::{Nanos, regions::Places};
 
 use crate::world::gates::limits::Customer;
 

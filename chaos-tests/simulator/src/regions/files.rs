@@ -1,9 +1,9 @@
 //! The names, identities and files of simulated regions. A region is given by its index.
 
-use weir_coord_core::world::records;
+use weir_coord_core::regions::records;
 use weir_model::{
     FleetId,
-    world::{RegionEntry, RegionsFile, WorldRecord, WorldSeed},
+    regions::{RegionEntry, RegionsFile, WorldRecord, WorldSeed},
 };
 
 /// The names of the regions.

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use weir_model::{Nanos, PolicyVersion, world::WorldNews};
+use weir_model::{Nanos, PolicyVersion, regions::WorldNews};
 
 use super::files::NAMES;
 use crate::rng::Rng;

@@ -27,8 +27,8 @@ mod token_links;
 
 use std::{ops::RangeInclusive, time::Duration};
 
-use weir_coord_core::world::RegionState;
-use weir_model::{Nanos, time::millis, world::MIN_REGIONS};
+use weir_coord_core::regions::RegionState;
+use weir_model::{Nanos, regions::MIN_REGIONS, time::millis};
 
 pub use self::oracle::RegionsTally;
 use self::{

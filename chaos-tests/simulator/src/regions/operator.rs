@@ -1,9 +1,9 @@
 //! Faults between regions, and the operators' changes. Unlike `weir apply`, these also go ahead during a cut.
 
-use weir_coord_core::world::{RegionState, records};
+use weir_coord_core::regions::{RegionState, records};
 use weir_model::{
     PolicyVersion,
-    world::{MIN_REGIONS, Places, Region},
+    regions::{MIN_REGIONS, Places, Region},
 };
 
 use super::{

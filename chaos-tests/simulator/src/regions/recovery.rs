@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use weir_gate_core::Limit;
-use weir_model::{loans::loan_length, world::Places};
+use weir_model::{loans::loan_length, regions::Places};
 
 use super::{
     Regions,

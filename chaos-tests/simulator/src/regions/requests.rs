@@ -7,7 +7,7 @@ use std::{
 };
 
 use weir_gate_core::{GateId, Limit};
-use weir_model::{Nanos, world::Places};
+use weir_model::{Nanos, regions::Places};
 
 use super::{
     allowances::{Allowance, Cause, Spans},

@@ -6,7 +6,7 @@ use weir_gate_core::{
     Call, Caller, Charge, Decision, Engine, Family, Key, Limit, Mutation, Notice, OtherRegion,
     Outcome, Output, Purpose, RegionId, Reply, Ticket, Time, Verdict,
 };
-use weir_model::world::{Places, Portion, WorldSeed};
+use weir_model::regions::{Places, Portion, WorldSeed};
 
 use super::site::{GATES, Site};
 

@@ -10,7 +10,7 @@ use weir_model::{
     Nanos, NodeId, Term,
     message::Shared,
     partition::{Gate, GateLease, Replica, Row, StoreId, Table, Version},
-    world::Portion,
+    regions::Portion,
 };
 
 /// The number of gates.

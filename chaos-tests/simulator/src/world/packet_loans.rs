@@ -1,6 +1,6 @@
 //! A region's part in loans of packet limits: the work of its daemons, and the offers that its own oracle allows for.
 
-use weir_coord_core::world::RegionState;
+use weir_coord_core::regions::RegionState;
 use weir_model::{Amount, FleetId, Nanos, loans::LoanNews};
 
 use super::World;

@@ -2,12 +2,12 @@
 //!
 //! The znode with the region's state outlives a loss of ZooKeeper's data, as if the newest copy were stored again first.
 
-use weir_coord_core::{leader::PortionDelay, world::RegionState};
+use weir_coord_core::{leader::PortionDelay, regions::RegionState};
 use weir_gate_core::{GateId, Output};
 use weir_model::{
     Amount, NodeId, PolicyVersion, Units, UnitsPerSecond,
+    regions::{Portion, WorldNews},
     time::millis,
-    world::{Portion, WorldNews},
 };
 
 use super::{

@@ -10,7 +10,7 @@ use core::time::Duration;
 
 use weir_model::{
     Amount, Limit, LimitId, Nanos, NodeId, Units, UnitsPerSecond, policy::PartsPerMillion,
-    world::Places,
+    regions::Places,
 };
 
 use super::{parts::loans::lendable, state::Leader};

@@ -5,7 +5,7 @@ use alloc::{
     vec::Vec,
 };
 
-use weir_model::{Nanos, NodeId, message::ToNode, partition::Table, world::Portion};
+use weir_model::{Nanos, NodeId, message::ToNode, partition::Table, regions::Portion};
 
 use super::state::{Command, Leader};
 use crate::partitions::GateView;

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use weir_model::{Nanos, NodeId, Term, message::FromNode, world::Portion};
+use weir_model::{Nanos, NodeId, Term, message::FromNode, regions::Portion};
 
 use super::{
     interface::{Event, Inherited, Output, Request},

@@ -3,7 +3,7 @@
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::time::Duration;
 
-use weir_model::{FleetId, Nanos, loans::LoanNews, world::WorldRecord};
+use weir_model::{FleetId, Nanos, loans::LoanNews, regions::WorldRecord};
 
 use super::{interface::Event, state::Member};
 use crate::{record::TermRecord, rules::Mutation, timing::lease_expiry_wait_for};

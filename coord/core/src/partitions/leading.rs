@@ -13,7 +13,7 @@ use weir_model::{
         Gap, GateLease, GatePhase, GateReport, Heritage, HostGates, PARTITIONS, Partition, Row,
         RowEventKind, Table, Version,
     },
-    world::Portion,
+    regions::Portion,
 };
 
 use super::{

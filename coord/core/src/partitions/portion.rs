@@ -7,7 +7,7 @@ use weir_model::{
     Nanos,
     message::Shared,
     partition::{Table, Version},
-    world::Portion,
+    regions::Portion,
 };
 
 use super::gates::Gates;

@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
-use weir_coord_core::world::RegionState;
-use weir_model::{FleetId, world::Portion};
+use weir_coord_core::regions::RegionState;
+use weir_model::{FleetId, regions::Portion};
 use zookeeper_client::Client;
 
 use super::{

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     cli::{self, Cli},
-    command::{print_json, with_runtime, world::BanGaps},
+    command::{print_json, regions::BanGaps, with_runtime},
     number::span,
     table::printable,
 };

@@ -12,8 +12,9 @@ use super::{
 use crate::{
     cli::{Cli, Unban},
     command::{
-        print_json, with_runtime,
-        world::{BanGaps, Removal},
+        print_json,
+        regions::{BanGaps, Removal},
+        with_runtime,
     },
     number::counted,
     table::printable,

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use weir_language::{FileKind, regions};
-use weir_model::world::RegionsFile;
+use weir_model::regions::RegionsFile;
 
 use super::{Output, ProblemReport, print};
 use crate::{

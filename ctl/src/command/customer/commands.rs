@@ -22,9 +22,9 @@ use crate::{
     cli::{Cli, CustomerCommand, Customers, SetOverrides, UnsetOverrides},
     command::{
         changed::Changed,
-        questions,
+        questions, regions,
         unclear::{OrAdvise as _, REPEAT},
-        warn, world,
+        warn,
     },
     records_file::RecordsFile,
 };
@@ -138,7 +138,7 @@ fn show(cli: &Cli, store: Store<'_>, question: CustomerQuestion) -> anyhow::Resu
         }
         Store::Fleet(_) => questions::reply_to(cli, question.clone()),
     };
-    let (reply, counters) = world::with_counters(cli, &question, own)?;
+    let (reply, counters) = regions::with_counters(cli, &question, own)?;
     let report: anyhow::Result<CustomerReport> =
         serde_json::from_str(&reply.json).context("the gate is newer than this `weir`; use --json");
     if let (Store::File(path), Ok(report)) = (store, &report) {

@@ -15,7 +15,7 @@ use weir_system::unix_ms;
 use crate::{
     cli::Cli,
     client::{self, ClientError},
-    command::{ask_requests, import, with_runtime, world},
+    command::{ask_requests, import, regions, with_runtime},
     records_file::RecordsFile,
 };
 
@@ -90,7 +90,7 @@ async fn list_fleet(cli: &Cli) -> anyhow::Result<v1::OverridesReply> {
     let mut client = client::connect_to_requests(cli, cli.timeout).await?;
     let parts = client.list_overrides(v1::ListOverridesRequest {}).await;
     let parts = parts.map_err(ClientError::from)?;
-    world::warn_of_missing_source(&parts);
+    regions::warn_of_missing_source(&parts);
     let mut parts = parts.into_inner();
     let mut all = v1::OverridesReply::default();
     // The timeout of the connection ends with the head of the response.

@@ -3,7 +3,7 @@
 use alloc::{boxed::Box, collections::BTreeMap, vec::Vec};
 use core::time::Duration;
 
-use weir_model::world::Places;
+use weir_model::regions::Places;
 
 use super::REGION_TIMEOUT;
 use crate::{

@@ -5,8 +5,8 @@ use std::num::NonZeroU64;
 use proptest::prelude::*;
 use weir_gate_core::{Charge, Key, Limit, Verdict};
 use weir_model::{
+    regions::{Places, Portion, WorldSeed},
     time::millis,
-    world::{Places, Portion, WorldSeed},
 };
 
 use super::{

@@ -16,7 +16,7 @@ use weir_model::{
     Nanos, NodeId, Term,
     message::Shared,
     partition::{Gate, GateLease, Row, StoreId, Table, Version},
-    world::Portion,
+    regions::Portion,
 };
 
 use super::{at_ms, bucket};

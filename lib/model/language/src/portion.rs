@@ -6,7 +6,7 @@
 
 use weir_model::{
     policy::{Limit, Policy},
-    world::Places,
+    regions::Places,
 };
 
 use crate::{

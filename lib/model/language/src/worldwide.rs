@@ -1,6 +1,6 @@
 //! The key `scope`, which limits on packets and on requests have.
 
-use weir_model::{policy::Promise, world::scope_name};
+use weir_model::{policy::Promise, regions::scope_name};
 
 use crate::{document::Value, problem::Diagnostic};
 

@@ -8,7 +8,7 @@ use proptest::{
     test_runner::RngSeed,
 };
 use weir_language::regions::check;
-use weir_model::world::{
+use weir_model::regions::{
     MAX_ADDRESS_BYTES, MAX_NODES, MAX_REGIONS, MIN_REGIONS, RegionEntry, RegionsFile,
     is_region_name,
 };

@@ -10,7 +10,7 @@ use weir_language::{
     regions::{self, Fit},
     requests::{self, Scope},
 };
-use weir_model::world::Places;
+use weir_model::regions::Places;
 
 const WORLD: &str = "scope = 'world'";
 const PERCENTS: [u32; 3] = [40, 35, 25];

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::{Limit, PartsPerMillion, Policy};
 use crate::{
     amount::{Amount, Units, UnitsPerSecond},
-    world::Places,
+    regions::Places,
 };
 
 /// The relation of a region's budget to that of the world.

@@ -8,7 +8,7 @@ pub(super) use packet_loans::{borrowed_ratio, next_loan_news};
 pub(super) use packets::PacketPortion;
 
 use super::Daemon;
-use crate::world::{Surroundings, World};
+use crate::regions::world::{Surroundings, World};
 
 impl Daemon {
     /// Returns the place of the fleet in a world; `None` on a host alone.

@@ -1,13 +1,13 @@
 //! The leader's loans of packet limits (rules 28 to 30): their messages, and their state for operators.
 
 use weir_coord::zookeeper::StoredWorld;
-use weir_coord_core::world::RegionState;
+use weir_coord_core::regions::RegionState;
 use weir_model::{Amount, Limit};
 use weir_proto::regions::v1;
 
 use crate::{
     daemon::{Coordination, Daemon},
-    world::{PacketLoans, World},
+    regions::world::{PacketLoans, World},
 };
 
 /// Maximum number of borrowed limits that a region names to the others. It names those with the largest loans.

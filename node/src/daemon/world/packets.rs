@@ -18,8 +18,8 @@ use weir_model::{Policy, PolicyVersion, Term, names::join_names};
 
 use crate::{
     daemon::Daemon,
+    regions::world::World,
     rpc::{DaemonRequest, versions},
-    world::World,
 };
 
 /// Pause after a failed attempt. Attempts go on for as long as this node leads.

@@ -16,7 +16,7 @@ use tokio::{
 use tokio_stream::{Stream, StreamExt as _, wrappers::ReceiverStream};
 use tonic::{Request, Response, Status, Streaming, codegen::BoxStream};
 use weir_coord::zookeeper::StoredWorld;
-use weir_model::{FleetId, world::Region};
+use weir_model::{FleetId, regions::Region};
 use weir_proto::regions::{
     LENDER_KEY, REDIAL_KEY, TICKET_KEY, places_to_wire,
     v1::{
@@ -35,9 +35,9 @@ use super::{
     lock,
 };
 use crate::{
+    regions::world::{World, check_node},
     rpc::permission::{forwarded_request, is_forwarded},
     serve::admin::channel_to,
-    world::{World, check_node},
 };
 
 /// Maximum number of streams from other regions that end at this host's gates. Further ones go to other members.

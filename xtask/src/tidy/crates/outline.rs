@@ -10,6 +10,9 @@ use super::{
 };
 use crate::tidy::files::Files;
 
+/// The top-level modules that only group others, each with the root of its crate. Their modules count as top-level ones.
+const GROUPS: [(&str, &str); 1] = [("node/src/lib.rs", "regions")];
+
 /// The facts about a crate that the rules need.
 #[derive(Default)]
 pub(super) struct Outline<'f> {
@@ -63,6 +66,21 @@ impl Scope<'_, '_> {
             .all(|segment| segment == "super")
             .then_some(rest)
     }
+
+    /// Returns a path from the root on, if it begins with `crate` or `super`.
+    fn resolve(self, path: &[String]) -> Option<Vec<String>> {
+        let upwards = path
+            .iter()
+            .take_while(|segment| *segment == "super")
+            .count();
+        match upwards {
+            0 => self.after_root(path).map(<[String]>::to_vec),
+            _ => {
+                let base = &self.module[..self.module.len().checked_sub(upwards)?];
+                Some([base, &path[upwards..]].concat())
+            }
+        }
+    }
 }
 
 impl<'f> Outline<'f> {
@@ -90,6 +108,20 @@ impl<'f> Outline<'f> {
                 file: reference.file,
             })
         })
+    }
+
+    /// Returns the first segment of a path from the root, or the first two within a group.
+    fn top_of(&self, path: &[String]) -> Option<String> {
+        match path {
+            [group, name, ..] if GROUPS.contains(&(self.root, group)) => {
+                Some(format!("{group}::{name}"))
+            }
+            _ => path.first().cloned(),
+        }
+    }
+
+    fn is_group(&self, module: &[String]) -> bool {
+        matches!(module, [name] if GROUPS.contains(&(self.root, name)))
     }
 
     /// Returns the top-level module that a name in the root comes from, through any number of imports.
@@ -179,10 +211,10 @@ impl<'f> Outline<'f> {
 
     /// Reads a module, whose `body` is a block or a semicolon.
     fn read_module(&mut self, name: String, body: &TokenTree, parent: Scope<'f, '_>) {
-        if parent.is_top_of_root() {
-            self.modules.insert(name.clone());
-        }
         let module = &[parent.module, &[name]].concat();
+        if parent.is_top_of_root() || self.is_group(parent.module) {
+            self.modules.extend(self.top_of(module));
+        }
         let scope = Scope { module, ..parent };
         if let TokenTree::Group(block) = body {
             return self.read_tokens(&content(block), scope);
@@ -201,8 +233,14 @@ impl<'f> Outline<'f> {
     }
 
     fn add_import(&mut self, import: Import, scope: Scope<'f, '_>) {
+        if self.is_group(scope.module) {
+            return self.gaps.push(format!(
+                "{} only groups modules, so its import hides dependencies between them; remove it",
+                scope.file
+            ));
+        }
         let Some(path) = scope.after_root(&import.path).filter(|_| !scope.is_test) else {
-            return;
+            return self.add_path(&import.path, scope);
         };
         let imports_root = path.first().is_none_or(|first| first == GLOB);
         if imports_root || (scope.is_top_of_root() && import.name == GLOB) {
@@ -220,12 +258,12 @@ impl<'f> Outline<'f> {
 
     fn add_path(&mut self, path: &[String], scope: Scope<'f, '_>) {
         if !scope.is_test
-            && let [module, ..] = scope.module
-            && let Some([name, ..]) = scope.after_root(path)
+            && let Some(module) = self.top_of(scope.module)
+            && let Some(name) = scope.resolve(path).and_then(|path| self.top_of(&path))
         {
             self.references.push(Reference {
-                module: module.clone(),
-                name: name.clone(),
+                module,
+                name,
                 file: scope.file,
             });
         }

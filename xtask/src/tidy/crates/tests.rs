@@ -102,6 +102,28 @@ fn names_in_the_root_belong_to_their_modules() {
 }
 
 #[test]
+fn each_module_of_a_group_counts_by_itself() {
+    let problems = |group: &str, low: &str| {
+        let files = Files::from([
+            ("node/src/lib.rs", "mod regions; mod requests;"),
+            ("node/src/requests.rs", "use crate::regions::low;"),
+            (
+                "node/src/regions/mod.rs",
+                &format!("mod high; mod low; {group}"),
+            ),
+            ("node/src/regions/high.rs", "use crate::requests;"),
+            ("node/src/regions/low.rs", low),
+        ]);
+        let outline = Outline::read("node/src/lib.rs", &files);
+        Crates(vec![outline]).check_circles().1.len()
+    };
+    assert_eq!(problems("", ""), 0);
+    assert_eq!(problems("", "use crate::requests;"), 1);
+    assert_eq!(problems("", "use super::high;"), 1);
+    assert_eq!(problems("pub use high::A;", ""), 1);
+}
+
+#[test]
 fn a_circle_is_named_with_a_file_for_each_edge() {
     let files = Files::from([
         (ROOT, "mod a; mod b; mod c { use crate::a; } mod d;"),

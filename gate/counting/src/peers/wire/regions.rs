@@ -3,7 +3,7 @@
 use std::num::NonZeroU32;
 
 use weir_gate_core::{Call, Demand, Errand, Grant, Notice, OtherRegion, Purpose, RegionId, Reply};
-use weir_model::world::MAX_REGIONS;
+use weir_model::regions::MAX_REGIONS;
 use weir_proto::{
     WireError,
     gate::v1::{self, ask},

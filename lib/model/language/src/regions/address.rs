@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use weir_model::world::MAX_ADDRESS_BYTES;
+use weir_model::regions::MAX_ADDRESS_BYTES;
 
 use crate::{Diagnostic, host};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use weir_model::world::{
+use weir_model::regions::{
     MAX_NAME_BYTES, MAX_NODES, MAX_REGIONS, MIN_REGIONS, Places, RegionEntry, RegionsFile,
 };
 

@@ -1,8 +1,8 @@
 //! The checks of documents and overrides against the places of a world's regions.
 
 use weir_model::{
+    regions::Places,
     requests::{Override, Requests, Setting},
-    world::Places,
 };
 
 use super::shortfall::{Clients, WorldwideLimit};

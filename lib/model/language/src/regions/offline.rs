@@ -2,8 +2,8 @@
 
 use weir_model::{
     Policy,
+    regions::{Places, RegionsFile},
     requests::Requests,
-    world::{Places, RegionsFile},
 };
 
 use super::shortfall::{Clients, WorldwideLimit};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use weir_model::{
     names::join_names,
+    regions::Places,
     requests::{Allowance, RequestLimit, Requests},
-    world::Places,
 };
 
 use crate::{Diagnostic, Severity};

@@ -9,8 +9,8 @@ use alloc::{
 use super::{Settings, text, time};
 use crate::{
     change::list,
+    regions::scope_name,
     requests::{Allowance, AnswerCost, Conditions, RefusalTemplate, RequestLimit},
-    world::scope_name,
 };
 
 pub(super) fn limit(limit: &RequestLimit, routes: &[&str], actions: &[&str]) -> Settings<28> {
