@@ -18,19 +18,16 @@ use weir_model::{
 use weir_proto::admin::v1;
 
 use super::{
-    Coordination, Daemon,
+    Daemon, Mode,
     experiments::{authored_policy, check_trial, with_running_arms},
     lists::ListCheck,
     room::check_slots,
 };
-use crate::{
-    experiments::Follower,
-    rpc::{
-        Reply, author,
-        versions::{
-            change_to_proto, check_need, failed_change, lines, lost_state, policy_status,
-            rollout_warning, trial_time,
-        },
+use crate::rpc::{
+    Reply, author,
+    versions::{
+        change_to_proto, check_need, failed_change, lines, lost_state, policy_status,
+        rollout_warning, trial_time,
     },
 };
 
@@ -63,18 +60,16 @@ impl Daemon {
             Err(status) => return drop(reply_to.send(Reply::Refused(status))),
         };
         // The leader may be one of the daemons that cannot read the document.
-        let readers = self.coordination.fleet().map_or(&[][..], Fleet::live);
+        let readers = self.mode.fleet().map_or(&[][..], Fleet::live);
         if let Err(status) = check_need(
             need.as_ref(),
             readers.iter().map(|live| (&live.record, None)),
         ) {
             return drop(reply_to.send(Reply::Refused(status)));
         }
-        let records = self
-            .experiments
-            .as_ref()
-            .map(Follower::records)
-            .unwrap_or_default();
+        let in_fleet = self.mode.in_fleet();
+        let records = in_fleet.map(|mode| mode.experiments.records());
+        let records = records.unwrap_or_default();
         let stored = with_running_arms(&document, &records);
         // A leader of release 0.8.0 does not check this.
         if let Err(status) = check_slots(&self.host_slots(), "the file", &policy, &stored) {
@@ -93,9 +88,10 @@ impl Daemon {
             let _ = reply_to.send(Reply::Refused(Status::failed_precondition(reason)));
             return;
         }
-        match self.check_portions(&request.document, &policy) {
-            Ok(of_portion) => warnings.extend(of_portion),
-            Err(status) => return drop(reply_to.send(Reply::Refused(status))),
+        match in_fleet.map(|mode| mode.portions.check(&request.document, &policy)) {
+            Some(Ok(of_portion)) => warnings.extend(of_portion),
+            Some(Err(status)) => return drop(reply_to.send(Reply::Refused(status))),
+            None => {}
         }
         warnings.extend(need.and_then(|need| self.absent_readers(&need)));
         let in_force = self.policy_in_force();
@@ -144,7 +140,7 @@ impl Daemon {
 
     /// Returns the policy that a change replaces. The leader's own host has an earlier one until its disk has saved it.
     pub(super) fn policy_in_force(&self) -> Option<&PolicyDocument> {
-        let leader = self.coordination.fleet().and_then(Fleet::leader);
+        let leader = self.mode.fleet().and_then(Fleet::leader);
         leader
             .map(|leader| leader.policy_version())
             .filter(|version| *version > self.enforcement.policy_version())
@@ -154,7 +150,7 @@ impl Daemon {
 
     /// Returns a warning about members that are not running: their version is unknown.
     fn absent_readers(&self, need: &weir_language::Need) -> Option<String> {
-        let fleet = self.coordination.fleet()?;
+        let fleet = self.mode.fleet()?;
         let runs = |node| fleet.live().iter().any(|live| live.record.node == node);
         let absent = fleet.members().iter().filter(|member| !runs(member.node));
         let names = join_names(absent.map(|member| member.name.as_str()))?;
@@ -167,10 +163,7 @@ impl Daemon {
     /// Returns an error if `max_members` is less than the number of members: a leader would never activate such
     /// a policy.
     fn check_member_capacity(&self, policy: &Policy) -> Result<(), String> {
-        let members = self
-            .coordination
-            .fleet()
-            .map_or(0, |fleet| fleet.members().len());
+        let members = self.mode.fleet().map_or(0, |fleet| fleet.members().len());
         let places = policy.fleet.max_members;
         if u32::try_from(members).is_ok_and(|members| members <= places) {
             return Ok(());
@@ -183,7 +176,7 @@ impl Daemon {
 
     /// Returns an error if `forget_after` is too short for the fleet's lease.
     fn check_forget_after(&self, policy: &Policy) -> Result<(), String> {
-        let lease = self.coordination.fleet().map(Fleet::lease);
+        let lease = self.mode.fleet().map(Fleet::lease);
         match policy.fleet.forget_after.zip(lease) {
             Some((silence, lease)) if silence < lease * MIN_LEASES_TO_FORGET => {
                 Err(weir_language::too_short_to_forget(silence, Some(lease)))
@@ -204,10 +197,22 @@ impl Daemon {
         reply: v1::ApplyReply,
         reply_to: ReplySender,
     ) {
-        let Coordination::Fleet(fleet) = &self.coordination else {
-            return self.apply_local(publication, reply, reply_to);
-        };
         let lists = self.list_check();
+        let mode = match &mut self.mode {
+            Mode::Fleet(mode) => mode,
+            Mode::Alone(mode) => {
+                let now = self.clock.steady();
+                return mode.apply(
+                    publication,
+                    lists,
+                    reply,
+                    reply_to,
+                    &mut self.enforcement,
+                    now,
+                );
+            }
+        };
+        let fleet = &mode.fleet;
         if fleet.leader().is_none() {
             let _ = reply_to.send(Reply::NoLeader);
             return;
@@ -222,7 +227,7 @@ impl Daemon {
             otel.status_code = Empty,
             otel.status_description = Empty,
         );
-        self.packet_portion.spawn_change(async move {
+        mode.portions.packets.spawn_change(async move {
             if let Err(status) = lists.run(policy).await {
                 let _ = reply_to.send(Reply::Refused(status));
                 return;

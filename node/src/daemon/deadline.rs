@@ -19,7 +19,7 @@ use weir_coord_core::{
 };
 use weir_model::{Nanos, PolicyVersion, time::millis};
 
-use super::Daemon;
+use super::{Enforcement, FleetMode};
 
 /// Time after the end of a trial in which a fleet that seems to work has to bring the result.
 const RESULT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -193,22 +193,22 @@ impl TrialWatch {
     }
 }
 
-impl Daemon {
+impl FleetMode {
     /// Saves a trial before its revision can cut this host off.
-    pub(super) fn announce_trial(&mut self, announced: SavedTrial) {
+    pub(super) fn announce_trial(&mut self, announced: SavedTrial, enforcement: &mut Enforcement) {
         // An older copy of ZooKeeper may have an earlier trial.
-        let enforced = self.enforcement.policy_version();
+        let enforced = enforcement.policy_version();
         let own = self.trial_watch.deadline.trial;
         if own.is_some_and(|own| own.version == enforced) && announced.trial.version < enforced {
             return;
         }
         self.trial_watch.deadline.announce(announced.trial);
         self.trial_watch.saved = Some(Arc::new(announced));
-        self.save_trial();
+        self.save_trial(enforcement);
     }
 
     /// Saves the deadline's trial, with its present time.
-    fn save_trial(&mut self) {
+    fn save_trial(&mut self, enforcement: &mut Enforcement) {
         let TrialWatch {
             deadline, saved, ..
         } = &mut self.trial_watch;
@@ -216,33 +216,26 @@ impl Daemon {
             (Some(trial), Some(saved)) => Arc::make_mut(saved).trial = trial,
             _ => *saved = None,
         }
-        self.enforcement.save_fleet_trial(saved.as_deref());
+        enforcement.save_fleet_trial(saved.as_deref());
         self.share_trial();
     }
 
     /// Lets a leader on this host store the trial again, if ZooKeeper loses it.
     pub(super) fn share_trial(&self) {
-        if let Some(fleet) = self.coordination.fleet() {
-            fleet
-                .zookeeper()
-                .remember_trial(self.trial_watch.saved.clone());
-        }
+        (self.fleet.zookeeper()).remember_trial(self.trial_watch.saved.clone());
     }
 
     /// Counts the time of a trial in a fleet, and lets the fleet's own traffic pass while its result is overdue.
-    pub(super) fn watch_trial(&mut self) {
-        let Some(fleet) = self.coordination.fleet() else {
-            return;
-        };
-        let now = self.clock.steady();
-        let enforced = self.enforcement.policy_version();
+    pub(super) fn watch_trial(&mut self, enforcement: &mut Enforcement, now: Nanos) {
+        let fleet = &self.fleet;
+        let enforced = enforcement.policy_version();
         let is_cut_off = !fleet.connection().is_up || fleet.lacks_leader(now);
         let watch = &mut self.trial_watch;
         let was_open = watch.is_open();
         watch.ask(fleet, enforced, now);
         watch.deadline.tick(enforced, is_cut_off, now);
         if watch.deadline.trial != watch.saved.as_ref().map(|saved| saved.trial) {
-            self.save_trial();
+            self.save_trial(enforcement);
         }
         match (was_open, self.trial_watch.is_open()) {
             (false, true) => {
@@ -253,21 +246,23 @@ impl Daemon {
             }
             _ => return,
         }
-        self.follow_fleet_traffic();
+        self.follow_traffic(enforcement);
     }
 
     /// Refuses a confirmation that comes after the end of the trial, such as one that has waited for a leader.
-    pub(super) fn check_time_left(&self) -> Result<(), Status> {
+    pub(super) fn check_time_left(
+        &self,
+        enforced: PolicyVersion,
+        now: Nanos,
+    ) -> Result<(), Status> {
         // The mirror may not have the trial yet, if ZooKeeper has just returned.
         let own = self.trial_watch.deadline.countdown.as_ref();
-        let own = own.filter(|own| own.version() == self.enforcement.policy_version());
-        match self.coordination.fleet().and_then(Fleet::trial).or(own) {
-            Some(trial) if trial.left(self.clock.steady()).is_zero() => {
-                Err(Status::failed_precondition(format!(
-                    "the time to confirm revision {} has run out, so it is rolled back; if its file is right, apply that again",
-                    trial.version()
-                )))
-            }
+        let own = own.filter(|own| own.version() == enforced);
+        match self.fleet.trial().or(own) {
+            Some(trial) if trial.left(now).is_zero() => Err(Status::failed_precondition(format!(
+                "the time to confirm revision {} has run out, so it is rolled back; if its file is right, apply that again",
+                trial.version()
+            ))),
             _ => Ok(()),
         }
     }

@@ -4,19 +4,13 @@ use std::future::ready;
 
 use tokio::sync::oneshot;
 use tonic::Status;
-use weir_coord::{
-    fleet::Fleet,
-    zookeeper::{Revisions as _, ZooKeeperHandle},
-};
-use weir_coord_core::{
-    record::LiveNode,
-    trial::{Countdown, Trial},
-};
-use weir_model::{Policy, PolicyVersion, time::millis};
+use weir_coord::zookeeper::{Revisions as _, ZooKeeperHandle};
+use weir_coord_core::{record::LiveNode, trial::Trial};
+use weir_model::{Policy, PolicyVersion};
 use weir_proto::admin::v1;
 
 use super::{
-    Coordination, Daemon,
+    Daemon, Mode,
     apply::{change_list, wait_until_active},
     experiments::{authored_policy, with_running_arms},
     lists::ListCheck,
@@ -42,21 +36,25 @@ impl Daemon {
         request: v1::ConfirmRequest,
         reply_to: ReplySender<v1::ConfirmReply>,
     ) {
-        if matches!(self.coordination, Coordination::Embedded { .. }) {
-            let _ = reply_to.send(
-                match self.confirm_local(request.version.map(PolicyVersion)) {
+        let mode = match &mut self.mode {
+            Mode::Fleet(mode) => mode,
+            Mode::Alone(mode) => {
+                let confirmed =
+                    mode.confirm(request.version.map(PolicyVersion), &mut self.enforcement);
+                return drop(reply_to.send(match confirmed {
                     Ok(PolicyVersion(version)) => Reply::Complete(v1::ConfirmReply { version }),
                     Err(status) => Reply::Refused(status),
-                },
-            );
-            return;
-        }
-        let Some((zookeeper, reply_to)) = self.require_leader(reply_to) else {
-            return;
+                }));
+            }
         };
-        if let Err(status) = self.check_time_left() {
+        if mode.fleet.leader().is_none() {
+            return drop(reply_to.send(mode.not_leader()));
+        }
+        let enforced = self.enforcement.policy_version();
+        if let Err(status) = mode.check_time_left(enforced, self.clock.steady()) {
             return drop(reply_to.send(Reply::Refused(status)));
         }
+        let zookeeper = mode.fleet.zookeeper().clone();
         tokio::spawn(async move {
             let _ = reply_to.send(match revisions::confirm(&zookeeper, request).await {
                 Ok(reply) => Reply::Complete(reply),
@@ -71,24 +69,26 @@ impl Daemon {
         request: v1::RollbackRequest,
         reply_to: ReplySender<v1::ApplyReply>,
     ) {
-        if matches!(self.coordination, Coordination::Embedded { .. }) {
-            return self.roll_back_local(request.version.map(PolicyVersion), reply_to);
-        }
-        let Some((zookeeper, reply_to)) = self.require_leader(reply_to) else {
-            return;
+        let now = self.clock.steady();
+        let mode = match self.mode {
+            Mode::Fleet(ref mode) => mode,
+            Mode::Alone(ref mut mode) => {
+                let asked = request.version.map(PolicyVersion);
+                return mode.roll_back(asked, reply_to, &mut self.enforcement, now);
+            }
         };
+        if mode.fleet.leader().is_none() {
+            return drop(reply_to.send(mode.not_leader()));
+        }
+        let zookeeper = mode.fleet.zookeeper().clone();
         let check = RollbackCheck {
             in_force: authored_policy(self.policy_in_force()).into_owned(),
-            trial: self.countdown().map(|countdown| countdown.trial()),
-            readers: self
-                .coordination
-                .fleet()
-                .map_or(&[][..], Fleet::live)
-                .to_vec(),
+            trial: mode.countdown(now).map(|countdown| countdown.trial()),
+            readers: mode.fleet.live().to_vec(),
             slots: self.host_slots(),
             lists: self.list_check(),
         };
-        self.packet_portion.spawn_change(async move {
+        mode.portions.packets.spawn_change(async move {
             let rolled_back = roll_back(&zookeeper, request, check).await;
             let _ = reply_to.send(rolled_back.unwrap_or_else(Reply::Refused));
         });
@@ -96,13 +96,13 @@ impl Daemon {
 
     /// Returns the stored versions, which every node can read.
     pub(super) fn history(&self, reply_to: ReplySender<v1::HistoryReply>) {
-        let Some(fleet) = self.coordination.fleet() else {
+        let Some(fleet) = self.mode.fleet() else {
             let _ = reply_to.send(Reply::Refused(Status::failed_precondition(ALONE)));
             return;
         };
         let zookeeper = fleet.zookeeper().clone();
-        let trial = self.countdown();
         let now = self.clock.steady();
+        let trial = self.mode.countdown(now);
         tokio::spawn(async move {
             let history = revisions::history(&zookeeper, trial, now).await;
             let _ = reply_to.send(history.map_or_else(Reply::Refused, Reply::Complete));
@@ -115,10 +115,7 @@ impl Daemon {
         version: PolicyVersion,
         reply_to: oneshot::Sender<Result<String, String>>,
     ) {
-        let zookeeper = self
-            .coordination
-            .fleet()
-            .map(|fleet| fleet.zookeeper().clone());
+        let zookeeper = self.mode.fleet().map(|fleet| fleet.zookeeper().clone());
         tokio::spawn(async move {
             let _ = reply_to.send(match zookeeper {
                 Some(zookeeper) => zookeeper
@@ -128,44 +125,6 @@ impl Daemon {
                 None => Err(ALONE.to_owned()),
             });
         });
-    }
-
-    /// Returns the countdown of the version that is on trial, as far as this node knows.
-    fn countdown(&self) -> Option<Countdown> {
-        match self.coordination.fleet() {
-            Some(fleet) => (fleet.trial())
-                .or_else(|| self.trial_watch.unrecorded(self.clock.steady()))
-                .copied(),
-            None => self.local_trial,
-        }
-    }
-
-    /// Returns that version for operators.
-    pub(super) fn trial(&self) -> Option<v1::Version> {
-        let trial = self.countdown()?;
-        Some(v1::Version {
-            version: trial.version().0,
-            in_force: true,
-            confirm_within_ms: Some(millis(trial.left(self.clock.steady()))),
-            ..v1::Version::default()
-        })
-    }
-
-    /// Returns ZooKeeper's handle if this node leads. Otherwise replies with the leader's address.
-    fn require_leader<T>(
-        &self,
-        reply_to: ReplySender<T>,
-    ) -> Option<(ZooKeeperHandle, ReplySender<T>)> {
-        let fleet = self.coordination.fleet();
-        if let Some(fleet) = fleet.filter(|fleet| fleet.leader().is_some()) {
-            return Some((fleet.zookeeper().clone(), reply_to));
-        }
-        let refused = match self.remote_leader() {
-            Some(leader) => Reply::NotLeader(leader),
-            None => Reply::NoLeader,
-        };
-        let _ = reply_to.send(refused);
-        None
     }
 }
 

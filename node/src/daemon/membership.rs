@@ -12,7 +12,7 @@ use weir_coord_core::record::MemberRecord;
 use weir_model::{Nanos, NodeId, Term};
 use weir_proto::admin::v1;
 
-use super::{Coordination, Daemon};
+use super::{Daemon, FleetMode, Mode};
 use crate::rpc::{Leader, Reply, unknown_result};
 
 type ReplySender<T> = oneshot::Sender<Reply<T>>;
@@ -106,39 +106,37 @@ impl RosterChange {
     }
 }
 
-impl Daemon {
+impl FleetMode {
     /// Begins, repeats and answers the requests that change the roster. Call it with each tick.
-    pub(super) fn follow_roster_changes(&mut self) {
+    pub(super) fn follow_roster_changes(&mut self, now: Nanos) {
         for change in std::mem::take(&mut self.roster_changes) {
-            let (elsewhere, now) = (self.remote_leader(), self.clock.steady());
-            if let Coordination::Fleet(fleet) = &mut self.coordination {
-                self.roster_changes
-                    .extend(change.step(fleet, elsewhere, now));
-            }
+            let elsewhere = self.remote_leader();
+            self.roster_changes
+                .extend(change.step(&mut self.fleet, elsewhere, now));
         }
     }
+}
 
+impl Daemon {
     /// Tells a member to give its share back, or to take one again.
     pub(super) fn drain(
         &mut self,
         request: v1::DrainRequest,
         reply_to: ReplySender<v1::DrainReply>,
     ) {
-        let elsewhere = self.remote_leader();
-        let (fleet, member) = match self.member(&request.node) {
+        let now = self.clock.steady();
+        let (mode, member) = match self.member(&request.node) {
             Ok(found) => found,
-            Err(status) => {
-                let _ = reply_to.send(Reply::Refused(status));
-                return;
-            }
+            Err(status) => return drop(reply_to.send(Reply::Refused(status))),
         };
+        let fleet = &mode.fleet;
         if fleet.leader().is_none() {
-            let _ = reply_to.send(not_leader(elsewhere));
+            let _ = reply_to.send(mode.not_leader());
             return;
         }
         let change = RosterChange::new(member, ChangeKind::Drain(!request.undo, reply_to), fleet);
-        self.roster_changes.push(change);
-        self.follow_roster_changes();
+        mode.roster_changes.push(change);
+        mode.follow_roster_changes(now);
     }
 
     /// Removes a member from the fleet.
@@ -147,14 +145,12 @@ impl Daemon {
         request: v1::RemoveRequest,
         reply_to: ReplySender<v1::RemoveReply>,
     ) {
-        let elsewhere = self.remote_leader();
-        let (fleet, member) = match self.member(&request.node) {
+        let now = self.clock.steady();
+        let (mode, member) = match self.member(&request.node) {
             Ok(found) => found,
-            Err(status) => {
-                let _ = reply_to.send(Reply::Refused(status));
-                return;
-            }
+            Err(status) => return drop(reply_to.send(Reply::Refused(status))),
         };
+        let fleet = &mode.fleet;
         let node = member.node;
         if fleet.members().len() == 1 {
             let _ = reply_to.send(Reply::Refused(Status::failed_precondition(format!(
@@ -186,7 +182,7 @@ impl Daemon {
             return;
         }
         if fleet.leader().is_none() {
-            let _ = reply_to.send(not_leader(elsewhere));
+            let _ = reply_to.send(mode.not_leader());
             return;
         }
         let running = fleet.live().iter().map(|live| live.record.node);
@@ -199,22 +195,22 @@ impl Daemon {
             return;
         }
         let change = RosterChange::new(member, ChangeKind::Remove(reply_to), fleet);
-        self.roster_changes.push(change);
-        self.follow_roster_changes();
+        mode.roster_changes.push(change);
+        mode.follow_roster_changes(now);
     }
 
     /// Returns the fleet, and its member with this name or identity.
-    fn member(&mut self, wanted: &str) -> Result<(&mut Fleet, MemberRecord), Status> {
-        let Coordination::Fleet(fleet) = &mut self.coordination else {
+    fn member(&mut self, wanted: &str) -> Result<(&mut FleetMode, MemberRecord), Status> {
+        let Mode::Fleet(mode) = &mut self.mode else {
             return Err(Status::failed_precondition(ALONE));
         };
         let id = wanted.parse().ok().map(NodeId);
         let is_meant = |member: &&MemberRecord| Some(member.node) == id || member.name == wanted;
-        let mut found = fleet.members().iter().filter(is_meant);
+        let mut found = mode.fleet.members().iter().filter(is_meant);
         match (found.next(), found.next()) {
             (Some(member), None) => {
                 let member = member.clone();
-                Ok((fleet, member))
+                Ok((mode, member))
             }
             (Some(_), Some(_)) => Err(Status::failed_precondition(format!(
                 "several members are called {wanted:?}: use the identity, which `weir nodes --json` \
@@ -224,13 +220,6 @@ impl Daemon {
                 "no member is called {wanted:?}; `weir status` lists them"
             ))),
         }
-    }
-}
-
-fn not_leader<T>(elsewhere: Option<Leader>) -> Reply<T> {
-    match elsewhere {
-        Some(leader) => Reply::NotLeader(leader),
-        None => Reply::NoLeader,
     }
 }
 

@@ -11,7 +11,7 @@ use crate::slots::HostSlots;
 impl Daemon {
     /// Returns the slots of the running members, or of a host alone.
     pub(super) fn host_slots(&self) -> HostSlots {
-        let Some(fleet) = self.coordination.fleet() else {
+        let Some(fleet) = self.mode.fleet() else {
             let slots = self.enforcement.dataplane().map(Dataplane::limit_slots);
             return HostSlots::of_host(&self.node_info.name, slots);
         };
@@ -21,7 +21,7 @@ impl Daemon {
 
     /// Returns the problems of members that have joined or returned with too few slots for a stored revision.
     pub(super) fn slot_problems(&self) -> Vec<String> {
-        let Some(fleet) = self.coordination.fleet() else {
+        let Some(fleet) = self.mode.fleet() else {
             return Vec::new();
         };
         let slots = self.host_slots();

@@ -6,6 +6,7 @@
 pub(crate) mod backup;
 pub(crate) mod bans;
 pub(crate) mod editions;
+pub(crate) mod portions;
 pub(crate) mod replication;
 pub(crate) mod serve;
 pub mod world;

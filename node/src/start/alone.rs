@@ -15,7 +15,6 @@ use tokio::{
     time::interval,
 };
 use tracing::{info, warn};
-use weir_console::Recorder;
 use weir_coord::grpc::Security;
 use weir_coord_core::timing::Timing;
 use weir_language::{Scope, management::GATE_PORT};
@@ -28,7 +27,7 @@ use super::{
     limits_file::LimitsFile,
     options::{attach_mode, management, sizes},
     plan, resources,
-    services::{runtime, serve_locally},
+    services::{Handles, runtime, serve_locally},
     signals,
     supervise::{self, ChildExit, ParentWatch, ProcessRole},
 };
@@ -36,10 +35,10 @@ use crate::{
     attachment::{AttachmentError, Attachments},
     bans::{BanHost, Bans},
     config::{self, XdpMode},
-    daemon::{Coordination, Daemon, Enforcement, Inputs, NodeInfo, StateFile, Ticks},
+    daemon::{AloneMode, Daemon, Enforcement, Inputs, Mode, NodeInfo, StateFile, Ticks},
     privileges::Unprivileged,
     rpc::{DaemonRequest, MAX_WAITING_REQUESTS, RequestSender},
-    serve::{gate::GateRelay, sockets},
+    serve::sockets,
 };
 
 /// Time between two printed reports.
@@ -241,13 +240,8 @@ async fn enforce(
     };
     let bans = Bans::start(host, None, enforcement.inherited_bans()).await;
     let (request_sender, requests) = mpsc::channel(MAX_WAITING_REQUESTS);
-    serve_locally(
-        socket,
-        request_sender.clone(),
-        Security::Plain,
-        (None, bans.clone()),
-        (GateRelay::default(), Recorder::default()),
-    )?;
+    let handles = Handles::new(request_sender.clone(), Security::Plain, bans.clone(), None);
+    serve_locally(socket, &handles)?;
     how.limits.apply_changes(changes, request_sender.clone());
     let printer = tokio::spawn(print(request_sender, how.json));
     let name = match how.interfaces {
@@ -263,17 +257,10 @@ async fn enforce(
         management: config::default_management(&[]),
         default_fleet_ports: Some(vec![GATE_PORT]),
     };
-    let coordination = Coordination::Embedded {
-        node,
-        name: name.to_owned(),
-        timing: Timing::DEFAULT,
-        embedded: None,
-    };
-    let mut daemon = Daemon::new(node_info, enforcement, coordination, attachments, bans);
+    let mode = Mode::Alone(AloneMode::new(&node_info));
+    let mut daemon = Daemon::new(node_info, mode, enforcement, attachments, bans);
     let mut inputs = Inputs {
         ticks: Ticks::new(Timing::DEFAULT.tick).context("no timer")?,
-        events: None,
-        inbound: None,
         requests,
     };
     let ended = daemon.run(&mut inputs, stop).await;

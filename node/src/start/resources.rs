@@ -121,35 +121,33 @@ pub(super) fn state_file(
 /// The listening sockets.
 pub(super) struct Sockets {
     pub(super) local: UnixListener,
-    /// For `weir lock`; `None` with the embedded coordinator.
-    pub(super) locks: Option<UnixListener>,
-    /// For gates, with the file of their locks; `None` with the embedded coordinator.
-    pub(super) gates: Option<(UnixListener, File)>,
-    /// For `weir register`; `None` with the embedded coordinator.
-    pub(super) services: Option<UnixListener>,
     pub(super) http: Option<TcpListener>,
-    pub(super) fleet: Option<TcpListener>,
+    /// `None` with the embedded coordinator.
+    pub(super) fleet: Option<FleetSockets>,
+}
+
+/// The further sockets of a fleet's member. Limits do not depend on the local ones, which are `None` after an error.
+pub(super) struct FleetSockets {
+    pub(super) nodes: TcpListener,
+    /// For `weir lock`.
+    pub(super) locks: Option<UnixListener>,
+    /// For gates, with the file of their locks.
+    pub(super) gates: Option<(UnixListener, File)>,
+    /// For `weir register`.
+    pub(super) services: Option<UnixListener>,
 }
 
 impl Sockets {
     /// Returns further handles of the same sockets.
     pub(super) fn try_clone(&self) -> std::io::Result<Self> {
-        let unix = |listener: &Option<UnixListener>| {
-            listener.as_ref().map(UnixListener::try_clone).transpose()
-        };
-        let tcp = |listener: &Option<TcpListener>| {
-            listener.as_ref().map(TcpListener::try_clone).transpose()
-        };
         Ok(Self {
             local: self.local.try_clone()?,
-            locks: unix(&self.locks)?,
-            gates: match &self.gates {
-                Some((listener, locks)) => Some((listener.try_clone()?, locks.try_clone()?)),
-                None => None,
-            },
-            services: unix(&self.services)?,
-            http: tcp(&self.http)?,
-            fleet: tcp(&self.fleet)?,
+            http: self.http.as_ref().map(TcpListener::try_clone).transpose()?,
+            fleet: self
+                .fleet
+                .as_ref()
+                .map(FleetSockets::try_clone)
+                .transpose()?,
         })
     }
 
@@ -158,15 +156,39 @@ impl Sockets {
             Some(http) => Some(sockets::tcp("http.listen", http.listen)?),
             None => None,
         };
-        let fleet = match &config.coordinator {
+        let nodes = match &config.coordinator {
             Coordinator::ZooKeeper(fleet) => Some(sockets::tcp("grpc.listen", fleet.grpc.listen)?),
             Coordinator::Embedded => None,
         };
         Ok(Self {
             local: sockets::unix(&config.admin_socket, sockets::OPERATORS, user)?,
+            http,
+            fleet: nodes.map(|nodes| FleetSockets::bind(nodes, config, user)),
+        })
+    }
+}
+
+impl FleetSockets {
+    fn try_clone(&self) -> std::io::Result<Self> {
+        let unix = |listener: &Option<UnixListener>| {
+            listener.as_ref().map(UnixListener::try_clone).transpose()
+        };
+        Ok(Self {
+            nodes: self.nodes.try_clone()?,
+            locks: unix(&self.locks)?,
+            gates: match &self.gates {
+                Some((listener, locks)) => Some((listener.try_clone()?, locks.try_clone()?)),
+                None => None,
+            },
+            services: unix(&self.services)?,
+        })
+    }
+
+    fn bind(nodes: TcpListener, config: &NodeConfig, user: &Unprivileged) -> Self {
+        Self {
+            nodes,
             locks: config.locks_socket().and_then(|path| {
                 let listener = sockets::unix(&path, sockets::LOCKERS, user);
-                // Limits do not depend on it.
                 let warn = |error| warn!(%error, "`weir lock` does not work on this host");
                 listener.map_err(warn).ok()
             }),
@@ -184,9 +206,7 @@ impl Sockets {
                     .map_err(warn)
                     .ok()
             }),
-            http,
-            fleet,
-        })
+        }
     }
 }
 

@@ -5,7 +5,10 @@ use std::{io, net::TcpListener, os::unix::net::UnixListener, time::Duration};
 use anyhow::Context;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
-use tonic::{service::Routes, transport::Server};
+use tonic::{
+    service::{Routes, RoutesBuilder},
+    transport::Server,
+};
 use tracing::error;
 use weir_console::Recorder;
 use weir_coord::{
@@ -38,6 +41,7 @@ use crate::{
         offenders::OffendersService,
         questions::QuestionsService,
         registration::RegistrationService,
+        traffic,
     },
 };
 
@@ -65,44 +69,101 @@ pub(super) fn runtime() -> anyhow::Result<tokio::runtime::Runtime> {
         .context("no event loop")
 }
 
-/// Serves operators on the local socket.
-pub(super) fn serve_locally(
-    listener: UnixListener,
-    request_sender: RequestSender,
+/// The handles that the services share.
+#[derive(Clone)]
+pub(super) struct Handles {
+    daemon: RequestSender,
     security: Security,
-    (copy, bans): (Option<LocalCopy>, Bans),
-    traffic: (GateRelay, Recorder),
-) -> anyhow::Result<()> {
-    let listener = tokio::net::UnixListener::from_std(listener).context("local socket")?;
-    tokio::spawn(async move {
-        let questions = QuestionsService::new(
-            traffic,
-            request_sender.clone(),
-            security.clone(),
-            copy.clone(),
-        );
-        let admin = Server::builder()
-            .layer(RelayLayer::new(copy.as_ref()))
-            .max_concurrent_streams(Some(MAX_CONCURRENT_REQUESTS))
+    pub(super) bans: Bans,
+    /// `None` on a host alone, whose services refuse the calls that need it.
+    copy: Option<LocalCopy>,
+    relay: GateRelay,
+    recorder: Recorder,
+}
+
+impl Handles {
+    pub(super) fn new(
+        daemon: RequestSender,
+        security: Security,
+        bans: Bans,
+        copy: Option<LocalCopy>,
+    ) -> Self {
+        Self {
+            daemon,
+            security,
+            bans,
+            copy,
+            relay: GateRelay::default(),
+            recorder: Recorder::default(),
+        }
+    }
+
+    /// Records the traffic of packets and requests for charts, until the daemon has ended.
+    pub(super) fn record_traffic(&self) {
+        let Self {
+            daemon,
+            copy,
+            relay,
+            recorder,
+            ..
+        } = self.clone();
+        tokio::spawn(traffic::record(recorder, daemon, relay, copy));
+    }
+
+    fn questions(&self) -> QuestionsService {
+        let Self {
+            daemon,
+            security,
+            copy,
+            relay,
+            recorder,
+            ..
+        } = self.clone();
+        QuestionsService::new((relay, recorder), daemon, security, copy)
+    }
+
+    /// Returns the services for operators, who call them on the local socket or through another node.
+    fn operator_routes(&self, questions: QuestionsService) -> RoutesBuilder {
+        let Self {
+            daemon,
+            security,
+            bans,
+            copy,
+            ..
+        } = self.clone();
+        let mut routes = Routes::builder();
+        if let Some(copy) = &copy {
+            routes.add_service(DocumentsService::server(copy.clone(), daemon.clone()));
+        }
+        let copies = copy.clone().map(|copy| (copy, bans.clone()));
+        routes
             .add_service(questions.server())
             .add_service(ExperimentsService::server(
                 copy.clone(),
-                request_sender.clone(),
+                daemon.clone(),
                 security.clone(),
             ))
             .add_service(BackupsService::server(
-                copy.clone().map(|copy| (copy, bans.clone())),
-                request_sender.clone(),
+                copies,
+                daemon.clone(),
                 security.clone(),
             ))
-            .add_optional_service(
-                copy.clone()
-                    .map(|copy| DocumentsService::server(copy, request_sender.clone())),
-            )
-            .add_service(BansService::server(bans, request_sender.clone()))
-            .add_service(AdminService::server(request_sender, security))
+            .add_service(BansService::server(bans, daemon.clone()))
+            .add_service(AdminService::server(daemon, security))
             .add_service(RegionsService::server(copy.clone()))
             .add_service(RequestsService::server(copy));
+        routes
+    }
+}
+
+/// Serves operators on the local socket.
+pub(super) fn serve_locally(listener: UnixListener, handles: &Handles) -> anyhow::Result<()> {
+    let listener = tokio::net::UnixListener::from_std(listener).context("local socket")?;
+    let admin = Server::builder()
+        .layer(RelayLayer::new(handles.copy.as_ref()))
+        .max_concurrent_streams(Some(MAX_CONCURRENT_REQUESTS))
+        .add_routes(handles.operator_routes(handles.questions()).routes());
+    tokio::spawn(async move {
         let incoming = local::incoming(listener, "operators", descriptors::share(MAX_OPERATORS));
         if let Err(error) = admin.serve_with_incoming(incoming).await {
             error!(%error, "the service for operators has failed");
@@ -128,10 +189,9 @@ pub(super) fn serve_locks(listener: UnixListener, locks: LocksService) -> anyhow
 pub(super) fn serve_gates(
     listener: UnixListener,
     leases: &Leases,
-    (copy, bans): (LocalCopy, Bans),
+    handles: &Handles,
+    copy: &LocalCopy,
     discovered: watch::Receiver<Discovered>,
-    request_sender: RequestSender,
-    relay: GateRelay,
     counts: &CountsService,
 ) -> anyhow::Result<OldGates> {
     let listener = tokio::net::UnixListener::from_std(listener).context("socket for gates")?;
@@ -140,7 +200,7 @@ pub(super) fn serve_gates(
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .add_service(leases.server())
         .add_service(leases.tunnels().entrance())
-        .add_service(relay.server())
+        .add_service(handles.relay.clone().server())
         .add_service(counts.tallies())
         .add_service(counts.rows())
         .add_service(EndpointsService::server(discovered))
@@ -148,10 +208,17 @@ pub(super) fn serve_gates(
             copy.experiments(),
             old_gates.clone(),
         ))
-        .add_service(OffendersService::server(copy.document(), request_sender))
-        .add_service(OutgoingResets::server(&copy))
+        .add_service(OffendersService::server(
+            copy.document(),
+            handles.daemon.clone(),
+        ))
+        .add_service(OutgoingResets::server(copy))
         .add_service(TokensService::for_gates(copy.world(), leases.tunnels()))
-        .add_service(FeedService::server(copy, bans, old_gates.clone()));
+        .add_service(FeedService::server(
+            copy.clone(),
+            handles.bans.clone(),
+            old_gates.clone(),
+        ));
     tokio::spawn(async move {
         let incoming = local::incoming(listener, "gates", descriptors::share(MAX_LOCAL_CLIENTS));
         if let Err(error) = services.serve_with_incoming(incoming).await {
@@ -200,57 +267,27 @@ pub(super) fn serve_registries(
 pub(super) fn serve_fleet(
     listener: TcpListener,
     streams: Streams,
-    request_sender: RequestSender,
-    security: Security,
-    (copy, bans): (Option<LocalCopy>, Bans),
-    (traffic, tunnels): ((GateRelay, Recorder), Tunnels),
-    counts: Option<CountsService>,
+    handles: &Handles,
+    copy: &LocalCopy,
+    tunnels: &Tunnels,
+    counts: &CountsService,
 ) -> anyhow::Result<Inbound> {
     let listener = tokio::net::TcpListener::from_std(listener).context("grpc.listen")?;
     let (coordination, inbound) = AttachService::new(streams);
+    let questions = handles.questions();
+    let mut routes = handles.operator_routes(questions.clone());
+    routes
+        .add_service(coordination)
+        .add_service(tunnels.exit())
+        .add_service(counts.tallies())
+        .add_service(counts.rows())
+        .add_service(BanCopiesService::server(copy.world(), &handles.bans))
+        .add_service(IncomingResets::server(copy, questions))
+        .add_service(TokensService::for_nodes(copy.world(), tunnels))
+        .add_service(LinkService::server(copy));
+    let relay = RelayLayer::new(Some(copy));
+    let security = handles.security.clone();
     tokio::spawn(async move {
-        let questions = QuestionsService::new(
-            traffic,
-            request_sender.clone(),
-            security.clone(),
-            copy.clone(),
-        );
-        let mut routes = Routes::builder();
-        if let Some(counts) = &counts {
-            routes
-                .add_service(counts.tallies())
-                .add_service(counts.rows());
-        }
-        if let Some(copy) = &copy {
-            routes
-                .add_service(BanCopiesService::server(copy.world(), &bans))
-                .add_service(IncomingResets::server(copy, questions.clone()))
-                .add_service(DocumentsService::server(
-                    copy.clone(),
-                    request_sender.clone(),
-                ))
-                .add_service(TokensService::for_nodes(copy.world(), &tunnels))
-                .add_service(LinkService::server(copy));
-        }
-        let relay = RelayLayer::new(copy.as_ref());
-        routes
-            .add_service(coordination)
-            .add_service(tunnels.exit())
-            .add_service(questions.server())
-            .add_service(ExperimentsService::server(
-                copy.clone(),
-                request_sender.clone(),
-                security.clone(),
-            ))
-            .add_service(BackupsService::server(
-                copy.clone().map(|copy| (copy, bans.clone())),
-                request_sender.clone(),
-                security.clone(),
-            ))
-            .add_service(BansService::server(bans, request_sender.clone()))
-            .add_service(AdminService::server(request_sender, security.clone()))
-            .add_service(RegionsService::server(copy.clone()))
-            .add_service(RequestsService::server(copy));
         let incoming = grpc::incoming(listener, security);
         if let Err(error) = serve_connections(incoming, relay, routes.routes()).await {
             error!(%error, "the service for other nodes has failed");
@@ -297,15 +334,25 @@ async fn serve_connections(
 pub(super) fn serve_http(
     listener: TcpListener,
     guard: http::AccessSettings,
-    request_sender: RequestSender,
-    security: Security,
+    handles: &Handles,
     fleetlock: Option<LocksService>,
-    stores: http::Stores,
 ) -> anyhow::Result<()> {
+    let Handles {
+        daemon,
+        security,
+        bans,
+        copy,
+        recorder,
+        ..
+    } = handles.clone();
+    let stores = http::Stores {
+        copy,
+        bans: Some(bans),
+        recorder,
+    };
     let listener = tokio::net::TcpListener::from_std(listener).context("http.listen")?;
     tokio::spawn(async move {
-        if let Err(error) =
-            http::serve(listener, guard, request_sender, security, fleetlock, stores).await
+        if let Err(error) = http::serve(listener, guard, daemon, security, fleetlock, stores).await
         {
             error!(%error, "the HTTP service has failed");
         }

@@ -6,8 +6,7 @@ use weir_abi::Tally;
 use weir_coord::registry::Discovered;
 use weir_coord_core::follower::{Follower, Grant};
 use weir_experiment::Report;
-use weir_loader::{Condition, InterfaceState};
-use weir_loader::{Counters, LimitCount};
+use weir_loader::{Condition, Counters, InterfaceState, LimitCount};
 use weir_model::{
     Limit, LimitId, Nanos, Policy,
     experiment::Record,
@@ -18,11 +17,14 @@ use weir_model::{
 use weir_proto::admin::v1;
 use weir_system::rejections;
 
-use super::{
-    bans::BanMetrics, coordination::LeaderView, gateway_metrics, known::KnownMetrics,
-    offenders::OffenderCounts, outages::OutageCounts, view::View, world::borrowed_ratio,
+use super::{gateway_metrics, leader::LeaderView, view::View};
+use crate::{
+    attachment::Attachments,
+    daemon::{
+        bans::BanMetrics, known::KnownMetrics, offenders::OffenderCounts, outages::OutageCounts,
+    },
+    regions::portions::borrowed_ratio,
 };
-use crate::attachment::Attachments;
 
 /// The upper bounds of the histogram of ticks, in seconds. They reach 200 ms, since a tick that takes longer
 /// than the period delays the next one.
@@ -32,7 +34,7 @@ const TICK_BOUNDS: [f64; 12] = [
 
 /// A histogram of how long ticks take.
 #[derive(Clone, Default)]
-pub(super) struct TickTimes {
+pub(in crate::daemon) struct TickTimes {
     /// The ticks for each of [`TICK_BOUNDS`], and the slower ones.
     counts: [u64; TICK_BOUNDS.len() + 1],
     total_seconds: f64,
@@ -40,7 +42,7 @@ pub(super) struct TickTimes {
 
 impl TickTimes {
     /// Records the duration of a tick.
-    pub(super) fn observe(&mut self, duration: Duration) {
+    pub(in crate::daemon) fn observe(&mut self, duration: Duration) {
         let seconds = duration.as_secs_f64();
         self.counts[TICK_BOUNDS.partition_point(|&bound| bound < seconds)] += 1;
         self.total_seconds += seconds;
@@ -58,7 +60,7 @@ impl TickTimes {
 
 impl View<'_> {
     /// Returns the time between two reports of this node.
-    pub(super) fn tick_period(&self) -> Duration {
+    pub(in crate::daemon) fn tick_period(&self) -> Duration {
         let follower = self.enforcement.follower();
         let lengthened = follower.and_then(Follower::report_period);
         lengthened.unwrap_or(self.node_info.timing.tick)

@@ -3,7 +3,7 @@
 use weir_coord::registry::Discovered;
 use weir_model::exposition::{Exposition, Kind};
 
-use super::offenders::OffenderCounts;
+use crate::daemon::offenders::OffenderCounts;
 
 /// Adds the metrics of the registries that were read.
 pub(super) fn registries(discovered: &Discovered, text: &mut Exposition) {

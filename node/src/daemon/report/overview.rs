@@ -7,16 +7,16 @@ use weir_model::{Limit, Nanos};
 use weir_proto::admin::v1;
 
 use super::{
-    coordination::LeaderView,
-    observation::rates,
+    leader::LeaderView,
     sums::{Sums, limit_row},
     view::{MAX_TOP_SOURCES, View},
 };
+use crate::daemon::observation::rates;
 
 impl View<'_> {
     /// Returns the state of the fleet, the sums of all limits, and the details of one limit or one member. The
     /// caller adds the trial.
-    pub(super) fn overview(
+    pub(in crate::daemon) fn overview(
         &self,
         request: &v1::OverviewRequest,
         trial: Option<v1::Version>,

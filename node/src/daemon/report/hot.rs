@@ -4,7 +4,7 @@ use weir_model::Limit;
 use weir_proto::admin::v1;
 
 use super::{
-    coordination::LeaderView,
+    leader::LeaderView,
     view::{MAX_TOP_SOURCES, View},
 };
 

@@ -13,13 +13,17 @@ use weir_model::{
 use weir_proto::admin::v1;
 
 use super::{
-    arms,
-    lists::Lists,
-    observation::{self, DroppedPacket, key_of, prefix_of},
     sums::{is_endless, world_budget},
     view::View,
 };
-use crate::bans::LIMIT_ORIGIN;
+use crate::{
+    bans::LIMIT_ORIGIN,
+    daemon::{
+        arms,
+        lists::Lists,
+        observation::{self, DroppedPacket, key_of, prefix_of},
+    },
+};
 
 /// Maximum number of sampled drops in a reply.
 const MAX_DROPS_IN_REPLY: usize = 20;

@@ -3,8 +3,11 @@
 use weir_model::{Limit, LimitId, Nanos, Policy};
 use weir_proto::admin::v1;
 
-use super::{traffic_history::MAX_LIMITS, view::View};
-use crate::rpc::{PacketStep, TimeLine};
+use super::view::View;
+use crate::{
+    daemon::traffic_history::MAX_LIMITS,
+    rpc::{PacketStep, TimeLine},
+};
 
 impl View<'_> {
     /// Returns the last minutes of a limit on this host, latest first.
@@ -15,7 +18,7 @@ impl View<'_> {
 
     /// Returns the last minutes of a limit with each rate change; `None` if the limit does not exist or has no
     /// history.
-    pub(super) fn time_line(&self, limit: &str) -> Option<TimeLine> {
+    pub(in crate::daemon) fn time_line(&self, limit: &str) -> Option<TimeLine> {
         let mut limits = self.policy().limits.iter();
         let past = self
             .traffic_history
@@ -29,7 +32,7 @@ impl View<'_> {
     }
 
     /// Returns all limits with this host's rates over the last second. Those without a history keep the rates of a tick.
-    pub(super) fn last_second(&self) -> v1::LimitsReply {
+    pub(in crate::daemon) fn last_second(&self) -> v1::LimitsReply {
         let mut reply = self.limits(0);
         for row in &mut reply.limits {
             if let Some(past) = self.traffic_history.limits.get(&LimitId::of(&row.name)) {
@@ -40,7 +43,7 @@ impl View<'_> {
     }
 
     /// Returns the traffic of the current step, and the things whose changes the history marks.
-    pub(super) fn packet_step(&self) -> PacketStep {
+    pub(in crate::daemon) fn packet_step(&self) -> PacketStep {
         let tallies = self.traffic_history.limits.iter().filter_map(|(id, past)| {
             Some((
                 format!("packets/{}", self.policy().limit(*id)?.name),
@@ -55,7 +58,7 @@ impl View<'_> {
     }
 
     /// Returns the traffic that was offered to each limit on this host.
-    pub(super) fn demand(&self) -> v1::DemandReply {
+    pub(in crate::daemon) fn demand(&self) -> v1::DemandReply {
         let policy: &Policy = self.policy();
         let limits = policy.limits.iter().filter_map(|limit| {
             let past = self.traffic_history.limits.get(&limit.id)?;

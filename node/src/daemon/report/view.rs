@@ -11,7 +11,6 @@ use weir_coord_core::{
     leader::{Absence, GrantView, MemberHealth, MemberView, ShareView},
     partitions::GateView,
     record::MemberRecord,
-    timing::Timing,
 };
 use weir_model::{
     Limit, LimitId, Nanos, NodeId, Policy, Term, UnitsPerSecond, message::ListReport,
@@ -20,44 +19,23 @@ use weir_model::{
 use weir_proto::admin::v1;
 
 use super::{
-    bans::BanWriter,
-    clock::HostClock,
-    coordination::{Coordination, LeaderView, MEMBER_REPORT_TIMEOUT},
-    enforcement::Enforcement,
-    health::{ailments, certificate_end_s},
-    observation::rates,
+    conditions::{ailments, certificate_end_s},
+    leader::{LeaderView, MEMBER_REPORT_TIMEOUT},
     sums::{Sums, burst_to_write, is_endless, is_on_floor, kept_rate, limit_row, limit_status},
-    traffic_history::TrafficHistory,
 };
-use crate::config::ManagementEntry;
-
-/// Properties of the node that do not change while the daemon runs.
-#[derive(Clone, Debug)]
-pub struct NodeInfo {
-    /// The node's identity.
-    pub node: NodeId,
-    /// The node's name for people.
-    pub name: String,
-    /// The address of its gRPC service; empty if it has none.
-    pub address: String,
-    /// The configured ZooKeeper servers; empty with the embedded coordinator.
-    pub zookeeper_servers: String,
-    /// The tick and the lease of its node file.
-    pub timing: Timing,
-    /// Traffic that passes before any limit is checked.
-    pub management: Vec<ManagementEntry>,
-    /// The ports of ZooKeeper and Weir in that list; `None` unless it is the default one.
-    pub default_fleet_ports: Option<Vec<u16>>,
-}
+use crate::daemon::{
+    Mode, NodeInfo, bans::BanWriter, clock::HostClock, enforcement::Enforcement,
+    observation::rates, traffic_history::TrafficHistory,
+};
 
 /// The daemon's state at one moment.
-pub(super) struct View<'a> {
+pub(in crate::daemon) struct View<'a> {
     /// Constant properties of the node.
     pub(super) node_info: &'a NodeInfo,
     /// The limits on this host.
     pub(super) enforcement: &'a Enforcement,
-    /// The connection to the fleet.
-    pub(super) coordination: &'a Coordination,
+    /// The fleet, or the leader of a host alone.
+    pub(super) mode: &'a Mode,
     /// The clock for timeouts.
     pub(super) clock: &'a HostClock,
     /// The history of traffic.
@@ -94,17 +72,13 @@ impl View<'_> {
 
     /// Returns true if a node is registered without interfaces.
     fn has_no_interfaces(&self, node: NodeId) -> bool {
-        let mut live = self
-            .coordination
-            .fleet()
-            .into_iter()
-            .flat_map(|fleet| fleet.live());
+        let mut live = self.mode.fleet().into_iter().flat_map(|fleet| fleet.live());
         live.any(|live| live.record.node == node && !live.record.limits_packets())
     }
 
     /// Returns the leader's data, if this node leads.
     pub(super) fn leader(&self) -> Option<LeaderView> {
-        self.coordination.leader_view(self.clock.steady())
+        LeaderView::of(self.mode, self.clock.steady())
     }
 
     /// Returns this node's own data, in the form of a leader's.
@@ -164,7 +138,7 @@ impl View<'_> {
 
     /// Returns true if no leader commits, or this node reaches none.
     fn lacks_leader(&self) -> bool {
-        self.coordination
+        self.mode
             .fleet()
             .is_some_and(|fleet| fleet.lacks_leader(self.clock.steady()))
     }
@@ -175,14 +149,14 @@ impl View<'_> {
     }
 
     fn is_cut_off(&self) -> bool {
-        self.coordination
+        self.mode
             .fleet()
             .is_some_and(|fleet| fleet.is_cut_off(self.clock.steady()))
     }
 
     /// Returns the leader, as far as this node knows it.
     pub(super) fn leader_node(&self) -> Option<v1::Node> {
-        match self.coordination.fleet() {
+        match self.mode.fleet() {
             None => Some(self.this_node()),
             Some(fleet) => {
                 let term = fleet.term()?;
@@ -208,7 +182,7 @@ impl View<'_> {
     }
 
     fn live_name(&self, node: NodeId) -> Option<String> {
-        let live = self.coordination.fleet()?.live();
+        let live = self.mode.fleet()?.live();
         live.iter()
             .find(|live| live.record.node == node)
             .map(|live| live.record.name.clone())
@@ -246,7 +220,7 @@ impl View<'_> {
 
     /// Returns the state of the fleet without its limits.
     pub(super) fn fleet(&self, leader: Option<&LeaderView>) -> v1::StatusReply {
-        let fleet = self.coordination.fleet();
+        let fleet = self.mode.fleet();
         let zookeeper = fleet.map(|fleet| {
             let connection = fleet.connection();
             v1::ZooKeeper {
@@ -284,7 +258,7 @@ impl View<'_> {
     /// Returns the hosts that wait for the identity of another one.
     fn copies(&self) -> Vec<v1::Node> {
         let copies = self
-            .coordination
+            .mode
             .fleet()
             .into_iter()
             .flat_map(|fleet| &fleet.notes().copies);
@@ -300,10 +274,7 @@ impl View<'_> {
 
     /// Returns the hosts for which the roster has no place, if this node leads.
     fn waiting(&self) -> Vec<v1::Node> {
-        let Some((fleet, leader)) = self
-            .coordination
-            .fleet()
-            .and_then(|one| Some((one, one.leader()?)))
+        let Some((fleet, leader)) = self.mode.fleet().and_then(|one| Some((one, one.leader()?)))
         else {
             return Vec::new();
         };
@@ -316,12 +287,12 @@ impl View<'_> {
 
     /// Returns the current term; 0 if ZooKeeper has not reported one. A host alone always has the same term.
     pub(super) fn term(&self) -> u64 {
-        self.coordination.term().unwrap_or_default().0
+        self.mode.term().unwrap_or_default().0
     }
 
     /// Returns the voters.
     fn voters(&self) -> Vec<v1::Node> {
-        let Some(fleet) = self.coordination.fleet() else {
+        let Some(fleet) = self.mode.fleet() else {
             return Vec::new();
         };
         let voters = fleet.term().into_iter().flat_map(|term| &term.voters);
@@ -336,7 +307,7 @@ impl View<'_> {
     }
 
     fn members(&self, leader: Option<&LeaderView>) -> Vec<v1::Member> {
-        let mut members: Vec<v1::Member> = match (leader, self.coordination.fleet()) {
+        let mut members: Vec<v1::Member> = match (leader, self.mode.fleet()) {
             (Some(leader), _) => {
                 let gates = leader.gate_states();
                 let mut views = BTreeMap::<NodeId, Vec<&GateView>>::new();
@@ -371,7 +342,7 @@ impl View<'_> {
         gates: &[&GateView],
     ) -> v1::Member {
         let (node, no_notes) = (member.record.node, Notes::default());
-        let notes = self.coordination.fleet().map_or(&no_notes, Fleet::notes);
+        let notes = self.mode.fleet().map_or(&no_notes, Fleet::notes);
         let has_fallen = |share: &ShareView| {
             self.policy()
                 .limit(share.limit)
@@ -411,7 +382,7 @@ impl View<'_> {
 
     /// Returns the facts about a member that every node has from ZooKeeper.
     fn registration(&self, node: NodeId) -> v1::Member {
-        let Some(fleet) = self.coordination.fleet() else {
+        let Some(fleet) = self.mode.fleet() else {
             return v1::Member::default();
         };
         let live = fleet.live().iter().find(|live| live.record.node == node);
@@ -449,10 +420,7 @@ impl View<'_> {
     /// Returns a member from the roster, without a leader's data.
     fn member_from_roster(&self, member: &MemberRecord) -> v1::Member {
         let is_this = member.node == self.node_info.node;
-        let leader = self
-            .coordination
-            .fleet()
-            .and_then(|fleet| fleet.term()?.leader);
+        let leader = self.mode.fleet().and_then(|fleet| fleet.term()?.leader);
         v1::Member {
             node: Some(v1::Node::new(
                 member.node,
@@ -492,7 +460,7 @@ impl View<'_> {
         if node == self.node_info.node {
             return self.node_info.address.clone();
         }
-        self.coordination
+        self.mode
             .fleet()
             .and_then(|fleet| fleet.live().iter().find(|live| live.record.node == node))
             .map(|live| live.record.address.clone())
@@ -503,14 +471,14 @@ impl View<'_> {
         node == self.node_info.node
             || heard.is_some_and(|ago| ago < MEMBER_REPORT_TIMEOUT)
             || self
-                .coordination
+                .mode
                 .fleet()
                 .is_some_and(|fleet| fleet.live().iter().any(|live| live.record.node == node))
     }
 
     /// Returns the number of members; 1 on a host alone.
     pub(super) fn member_count(&self) -> u32 {
-        let fleet = self.coordination.fleet();
+        let fleet = self.mode.fleet();
         let members = fleet.map_or(1, |fleet| fleet.members().len());
         u32::try_from(members).unwrap_or(u32::MAX)
     }
@@ -578,7 +546,7 @@ impl View<'_> {
 
     /// Returns every limit, summed over the fleet if this node leads, otherwise for this node alone. Each has
     /// up to `top` of the heaviest sources that this node received.
-    pub(super) fn limits(&self, top: usize) -> v1::LimitsReply {
+    pub(in crate::daemon) fn limits(&self, top: usize) -> v1::LimitsReply {
         let leader = self.leader().unwrap_or_else(|| self.local_view());
         let mut sums = self.sums(Some(&leader));
         let unmatched = self.unmatched();
@@ -648,9 +616,9 @@ impl View<'_> {
     }
 
     /// Returns every limit on every node if this node leads, otherwise on this node alone.
-    pub(super) fn nodes(&self) -> v1::NodesReply {
+    pub(in crate::daemon) fn nodes(&self) -> v1::NodesReply {
         let leads = self.leader();
-        let fleet = self.coordination.fleet();
+        let fleet = self.mode.fleet();
         let is_leader = leads.is_some();
         let leader = leads.unwrap_or_else(|| self.local_view());
         let nodes = self.node_rows(&leader, is_leader, |member| self.node_limits(member));

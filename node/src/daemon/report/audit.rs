@@ -5,7 +5,7 @@ use weir_coord::{fleet::Fleet, zookeeper::Audit};
 use weir_proto::admin::v1::AuditReply;
 
 /// Audits the fleet in the background, and sends the reply; `None` on a host alone.
-pub(super) fn audit(
+pub(in crate::daemon) fn audit(
     fleet: Option<&Fleet>,
     own_name: &str,
     reply_to: oneshot::Sender<Option<AuditReply>>,

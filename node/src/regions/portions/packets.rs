@@ -16,11 +16,8 @@ use weir_coord::{
 use weir_coord_core::leader::PortionDelay;
 use weir_model::{Policy, PolicyVersion, Term, names::join_names};
 
-use crate::{
-    daemon::Daemon,
-    regions::world::World,
-    rpc::{DaemonRequest, versions},
-};
+use super::Portions;
+use crate::rpc::{DaemonRequest, versions};
 
 /// Pause after a failed attempt. Attempts go on for as long as this node leads.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -44,7 +41,7 @@ struct Situation {
 
 /// The leader's attempts to stamp the limits in force, one at a time.
 #[derive(Default)]
-pub(in crate::daemon) struct PacketPortion {
+pub(crate) struct PacketPortion {
     running: Option<(Situation, oneshot::Receiver<Stamped>)>,
     finished: Option<(Situation, Stamped, Instant)>,
     /// Changes of operators, which would conflict with the running attempt. Beyond [`COMMANDS_MAX`] they do not wait.
@@ -55,10 +52,7 @@ pub(in crate::daemon) struct PacketPortion {
 
 impl PacketPortion {
     /// Runs an operator's change. No attempt starts meanwhile, since it would replace the version that the change expects.
-    pub(in crate::daemon) fn spawn_change(
-        &self,
-        change: impl Future<Output = ()> + Send + 'static,
-    ) {
+    pub(crate) fn spawn_change(&self, change: impl Future<Output = ()> + Send + 'static) {
         let under_way = Arc::clone(&self.changes);
         tokio::spawn(async move {
             change.await;
@@ -67,7 +61,7 @@ impl PacketPortion {
     }
 
     /// Returns a request, unless it has to wait for the running attempt.
-    pub(in crate::daemon) fn defer(&mut self, request: DaemonRequest) -> Option<DaemonRequest> {
+    pub(crate) fn defer(&mut self, request: DaemonRequest) -> Option<DaemonRequest> {
         let is_change = matches!(
             request,
             DaemonRequest::Apply(..) | DaemonRequest::Rollback(..)
@@ -80,7 +74,7 @@ impl PacketPortion {
     }
 
     /// Takes the result of an attempt that has ended, and returns the requests that have waited for it.
-    fn poll(&mut self) -> Vec<DaemonRequest> {
+    pub(crate) fn take_deferred(&mut self) -> Vec<DaemonRequest> {
         if let Some((situation, result)) = &mut self.running {
             match result.try_recv() {
                 Ok(stamped) => self.finished = Some((*situation, stamped, Instant::now())),
@@ -136,20 +130,14 @@ async fn restamp(zookeeper: ZooKeeperHandle, active: PolicyVersion) -> Stamped {
         .map_err(|_| PolicyError::Pending(version))
 }
 
-impl Daemon {
+impl PacketPortion {
     /// Puts the portion in force while this node leads. Returns the missing step, until rule 11 holds for the portion.
-    pub(super) fn enforce_packet_portion(&mut self, stored: &StoredWorld) -> Result<(), String> {
+    pub(super) fn enforce(&mut self, fleet: &Fleet, stored: &StoredWorld) -> Result<(), String> {
         // The fleet has never had a regions file.
         if stored.revision == 0 {
             return Ok(());
         }
-        for request in self.packet_portion.poll() {
-            self.handle_request(request);
-        }
-        let fleet = self.coordination.fleet();
-        let (fleet, leader) = fleet
-            .zip(fleet.and_then(Fleet::leader))
-            .ok_or("this node does not lead")?;
+        let leader = fleet.leader().ok_or("this node does not lead")?;
         // After a loss of data, only the voters' registers show that a later version is in force.
         if leader.is_campaigning() || leader.lacks_active_policy() {
             return Err(UNDER_WAY.to_owned());
@@ -160,10 +148,7 @@ impl Daemon {
             is_on_trial: fleet.trial().is_some(),
             portion: stored.portion().map(|portion| portion.revision),
         };
-        let stamped = self
-            .packet_portion
-            .follow(situation, fleet.zookeeper())
-            .ok_or(UNDER_WAY)?;
+        let stamped = self.follow(situation, fleet.zookeeper()).ok_or(UNDER_WAY)?;
         let Some(portion) = stored.portion() else {
             return Ok(());
         };
@@ -183,15 +168,13 @@ impl Daemon {
             _ => Err(UNDER_WAY.to_owned()),
         }
     }
+}
 
+impl Portions {
     /// Checks that the portions of a limits file suffice for their hosts. The source refuses a file for all regions.
     /// Another region has to take the source's files, so it only returns warnings about its own portion.
-    pub(in crate::daemon) fn check_portions(
-        &self,
-        text: &str,
-        policy: &Policy,
-    ) -> Result<Vec<String>, Status> {
-        let stored = self.world().map(World::stored).unwrap_or_default();
+    pub(crate) fn check(&self, text: &str, policy: &Policy) -> Result<Vec<String>, Status> {
+        let stored = self.world.stored();
         let Some(state) = stored
             .state
             .as_ref()
