@@ -17,7 +17,7 @@
 use weir_model::{Generation, Incarnation, Nanos, NodeId};
 
 use super::{
-    parts::roster::{AdmissionStage, RemovedMember},
+    roster::{AdmissionStage, RemovedMember},
     state::{Command, Leader, StepDown},
 };
 use crate::{record::StoreOutcome, rules::Mutation};

@@ -14,7 +14,7 @@ use core::time::Duration;
 
 use weir_model::{Nanos, NodeId};
 
-use super::{parts::member::Member, state::Leader};
+use super::{member::Member, state::Leader};
 use crate::{partitions::StrictSince, rules::Mutation, timing::lease_expiry_wait_for};
 
 /// The rest of a lease is recorded at least this many times while a member is away.

@@ -12,10 +12,9 @@ use weir_model::{
     partition::{Table, Version},
 };
 
-use super::health::Comparison;
-use super::parts::{
-    campaign::{Campaign, VoterChange},
+use super::{
     debts::Debts,
+    health::Comparison,
     hot_keys::HotKeys,
     loans::Loans,
     member::{LastReport, Member, is_superseded},
@@ -24,9 +23,11 @@ use super::parts::{
     policies::Policies,
     proposals::Proposals,
     roster::Roster,
+    takeover::Campaign,
+    turns::Turns,
+    voter_change::VoterChange,
     voters::Voters,
 };
-use super::turns::Turns;
 use crate::{
     book::Book,
     partitions::Partitions,

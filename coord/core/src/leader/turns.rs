@@ -12,7 +12,7 @@ use core::time::Duration;
 use weir_model::{Limit, LimitId, Nanos, NodeId};
 
 use super::{
-    parts::planner::{Participant, Role},
+    planner::{Participant, Role},
     state::Leader,
 };
 use crate::{allocation::places, demand::Rates};

@@ -8,7 +8,7 @@ use weir_model::{Amount, Limit, LimitId, Nanos, PolicyVersion, Scale, Term, mess
 use super::{
     forgetting::Absence,
     health::MemberHealth,
-    parts::member::{GrantView, Member},
+    member::{GrantView, Member},
     state::Leader,
 };
 use crate::{demand::Rates, record::MemberRecord};

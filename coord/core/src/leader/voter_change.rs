@@ -6,10 +6,20 @@ use core::time::Duration;
 use weir_model::{Nanos, NodeId};
 
 use super::{
-    parts::{campaign::VoterChange, member::Member},
+    member::Member,
     state::{Command, Leader},
 };
 use crate::voters::choose_voters_in_zones;
+
+/// A pending change of voters.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct VoterChange {
+    pub(crate) voters: Vec<NodeId>,
+    pub(crate) since: Nanos,
+    /// The time of the latest request for a new term. A successful request ends this leader's term,
+    /// so the request may have failed.
+    pub(crate) asked: Option<Nanos>,
+}
 
 impl Leader {
     /// Requests a change of voters if they have differed from the best choice for long enough, and otherwise

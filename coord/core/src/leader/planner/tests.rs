@@ -12,12 +12,10 @@ use weir_model::{
     prefix::Prefix,
 };
 
+use super::PlanCache;
 use crate::{
     follower::{Command as NodeCommand, Follower, FollowerConfig},
-    leader::{
-        Command, Input, Leader, TermStart,
-        parts::{planner::PlanCache, voters::Voters},
-    },
+    leader::{Command, Input, Leader, TermStart, voters::Voters},
     record::{MemberRecord, PolicyRecord, StoreOutcome, TermRecord},
     rules::Rules,
     slots::Cached,

@@ -7,28 +7,198 @@
 //! All leaders divide the sum of their portions in the same way, and each offers what it has above its own result.
 //! Safety does not depend on equal results.
 
-use alloc::{borrow::Cow, collections::BTreeMap, vec::Vec};
+use alloc::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    vec::Vec,
+};
 use core::time::Duration;
 
 use weir_model::{
-    Amount, FleetId, Limit, LimitId, Nanos, Units, UnitsPerSecond,
+    Amount, FleetId, Generation, Limit, LimitId, Nanos, NodeId, Scale, Units, UnitsPerSecond,
     loans::{Loan, Offer, RegionDemand},
 };
 
-use super::{
-    parts::{
-        lent::{account_of, is_account},
-        loans::{lendable, lent_limit},
-        roster::AdmissionStage,
-    },
-    state::Leader,
-};
+use super::{lendable, lent_limit};
 use crate::{
     allocation::{places, tolerance},
-    record::EnvelopeRecord,
+    book::Book,
+    leader::{roster::AdmissionStage, state::Leader},
+    record::{EnvelopeRecord, NodeEnvelope},
     rules::Mutation,
     share::{ShareRequest, divide},
+    timing::lease_expiry_wait_for,
 };
+
+/// Maximum number of different offers that a region has not returned. Beyond it the oldest two are merged into their
+/// maximum, which is returned with the later one.
+const MAX_BOOKINGS: usize = 64;
+/// The first half of the identity of each region's account. It has a version that no UUID has.
+const ACCOUNT_PREFIX: u64 = u64::from_be_bytes(*b"region\xff\xff");
+
+/// Returns the identity under which the ledger and the register have the loans to a region. A leader of an older
+/// release takes it for a host that is absent.
+pub(crate) fn account_of(region: FleetId) -> NodeId {
+    let (high, low) = region.0.as_u64_pair();
+    NodeId::from_u128(u128::from(ACCOUNT_PREFIX) << 64 | u128::from(high ^ low))
+}
+
+/// Returns true for a result of [`account_of`].
+pub(crate) fn is_account(node: NodeId) -> bool {
+    node.0.as_u64_pair().0 == ACCOUNT_PREFIX
+}
+
+/// Successive offers with the same loans.
+#[derive(Clone, Debug, Hash)]
+struct Booking {
+    /// The last of the offers; 0 for those of earlier terms.
+    generation: Generation,
+    length: Duration,
+    /// The time at which the last one has certainly ended.
+    end: Nanos,
+    amounts: BTreeMap<(LimitId, Scale), Amount>,
+}
+
+/// The offers that one region may still use.
+///
+/// Invariant: an offer is in a booking from its proposal until it has ended, or a later one is acknowledged.
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct LoanAccount {
+    /// Oldest first.
+    bookings: VecDeque<Booking>,
+    /// The limits of which the ledger has an amount for this account.
+    entered: BTreeSet<LimitId>,
+    /// The latest offer. It may leave only after its commit.
+    proposed: Option<Offer>,
+    committed: Option<Offer>,
+}
+
+impl LoanAccount {
+    /// Books the loans in the register of an earlier term, which can have begun until `now`.
+    pub(crate) fn adopt(&mut self, held: &NodeEnvelope, length: Duration, now: Nanos) {
+        let amounts = held
+            .limits
+            .iter()
+            .map(|one| (one.limit, one.scale, one.amount));
+        self.book(Generation(0), length, now, amounts);
+    }
+
+    /// Books an offer, whose anchor arrived at `received_at`.
+    pub(crate) fn propose(&mut self, offer: Offer, received_at: Nanos) {
+        let amounts = offer.loans.iter();
+        let amounts = amounts.map(|loan| (loan.limit.id, loan.limit.scale, loan.amount));
+        self.book(offer.generation, offer.length, received_at, amounts);
+        self.proposed = Some(offer);
+    }
+
+    fn book(
+        &mut self,
+        generation: Generation,
+        length: Duration,
+        start: Nanos,
+        amounts: impl Iterator<Item = (LimitId, Scale, Amount)>,
+    ) {
+        let amounts = amounts.filter(|(.., amount)| *amount != Amount::ZERO);
+        let mut booking = Booking {
+            generation,
+            length,
+            end: start + lease_expiry_wait_for(length),
+            amounts: amounts
+                .map(|(limit, scale, amount)| ((limit, scale), amount))
+                .collect(),
+        };
+        if booking.amounts.is_empty() {
+            return;
+        }
+        if let Some(same) = self
+            .bookings
+            .pop_back_if(|last| last.amounts == booking.amounts)
+        {
+            booking.include(same);
+        }
+        self.bookings.push_back(booking);
+        if self.bookings.len() > MAX_BOOKINGS
+            && let Some(oldest) = self.bookings.pop_front()
+        {
+            self.bookings[0].include(oldest);
+        }
+    }
+
+    /// Records the commit of the latest proposal, whose register has all offers so far. Returns true if the loans have
+    /// changed.
+    pub(crate) fn commit(&mut self) -> bool {
+        let has_changed = self.committed().map(|offer| &*offer.loans) != self.proposed();
+        self.committed.clone_from(&self.proposed);
+        has_changed
+    }
+
+    /// Returns the offer that may be sent.
+    pub(crate) const fn committed(&self) -> Option<&Offer> {
+        self.committed.as_ref()
+    }
+
+    /// Returns the loans of the latest offer; `None` before the first.
+    pub(crate) fn proposed(&self) -> Option<&[Loan]> {
+        Some(&self.proposed.as_ref()?.loans)
+    }
+
+    /// Drops the offers before this one. The acknowledgement of an offer that has not left is ignored.
+    pub(crate) fn acknowledge(&mut self, generation: Generation) {
+        if self
+            .committed()
+            .is_some_and(|sent| generation <= sent.generation)
+        {
+            self.bookings
+                .retain(|booking| booking.generation >= generation);
+        }
+    }
+
+    /// Drops the offers that have ended, and enters the maximum of the others in the ledger.
+    pub(crate) fn enter(&mut self, account: NodeId, book: &mut Book, now: Nanos) {
+        self.bookings.retain(|booking| booking.end > now);
+        let mut most = BTreeMap::<LimitId, (Scale, Amount)>::new();
+        for (&(limit, scale), amount) in self.bookings.iter().flat_map(|one| &one.amounts) {
+            let (units, known) = most
+                .entry(limit)
+                .or_insert_with(|| (book.scale(limit).unwrap_or(scale), Amount::ZERO));
+            *known = known.max(amount.rescaled_up(scale, *units));
+        }
+        let returned = self
+            .entered
+            .iter()
+            .filter(|limit| !most.contains_key(limit));
+        let returned =
+            returned.filter_map(|limit| Some((*limit, (book.scale(*limit)?, Amount::ZERO))));
+        let returned = Vec::from_iter(returned);
+        self.entered = most.keys().copied().collect();
+        for (limit, (scale, amount)) in most.into_iter().chain(returned) {
+            book.set_lent(account, limit, scale, amount);
+        }
+    }
+
+    /// Returns the limits of which the region may still use a part.
+    pub(crate) fn limits(&self) -> impl Iterator<Item = LimitId> {
+        self.entered.iter().copied()
+    }
+
+    /// Returns the length of the longest loan that may still run; zero if there is none.
+    pub(crate) fn longest(&self) -> Duration {
+        let lengths = self.bookings.iter().map(|booking| booking.length);
+        lengths.max().unwrap_or_default()
+    }
+}
+
+impl Booking {
+    /// Adds an earlier booking.
+    fn include(&mut self, earlier: Self) {
+        self.length = self.length.max(earlier.length);
+        self.end = self.end.max(earlier.end);
+        for (limit, amount) in earlier.amounts {
+            let known = self.amounts.entry(limit).or_default();
+            *known = known.max(amount);
+        }
+    }
+}
 
 /// A region asks for this part more than its hosts do, since a loan takes longer to return than a share.
 const MARGIN_DIVISOR: u64 = 64;
@@ -45,7 +215,7 @@ impl Leader {
     }
 
     /// Returns the amount by which the hosts have to shrink, so that the wanted loans fit.
-    pub(super) fn room_for_loans(&self, limit: LimitId) -> Amount {
+    pub(in crate::leader) fn room_for_loans(&self, limit: LimitId) -> Amount {
         let missing = self.loans.regions.iter().filter_map(|(fleet, region)| {
             let held = self.book.envelope(account_of(*fleet), limit);
             Some(region.wanted.get(&limit)?.saturating_sub(held))
@@ -54,7 +224,7 @@ impl Leader {
     }
 
     /// Returns true if another region may use a part of a limit that is not worldwide here any more.
-    pub(super) fn has_former_loans(&self) -> bool {
+    pub(in crate::leader) fn has_former_loans(&self) -> bool {
         let mut lent = self
             .loans
             .accounts
@@ -69,7 +239,7 @@ impl Leader {
     }
 
     /// Measures this region's demands. Runs once in a period.
-    pub(super) fn measure_demands(&mut self, now: Nanos) {
+    pub(in crate::leader) fn measure_demands(&mut self, now: Nanos) {
         if self.loans.regions.is_empty() {
             return self.loans.demands.clear();
         }
@@ -82,7 +252,7 @@ impl Leader {
     }
 
     /// Chooses the loans that this region should make, by the latest demands of all regions.
-    pub(super) fn choose_loans(&mut self, now: Nanos) {
+    pub(in crate::leader) fn choose_loans(&mut self, now: Nanos) {
         let mut wanted = BTreeMap::<FleetId, BTreeMap<LimitId, Amount>>::new();
         for own in &self.loans.demands {
             let Some(limit) = self.policies.active.limit(own.limit.id) else {
@@ -231,7 +401,7 @@ impl Leader {
     }
 
     /// Returns true if a region would get other loans than those of its latest offer.
-    pub(super) fn has_new_loans(&self, now: Nanos) -> bool {
+    pub(in crate::leader) fn has_new_loans(&self, now: Nanos) -> bool {
         self.next_loans(now).iter().any(|(fleet, loans)| {
             let account = self.loans.accounts.get(&account_of(*fleet));
             account.and_then(|account| account.proposed()) != Some(loans)
@@ -239,7 +409,7 @@ impl Leader {
     }
 
     /// Books an offer for each region in the latest proposal, whose shares the ledger has already.
-    pub(super) fn propose_loans(&mut self, now: Nanos) {
+    pub(in crate::leader) fn propose_loans(&mut self, now: Nanos) {
         for (fleet, loans) in self.next_loans(now) {
             let Some(heard) = self.loans.regions[&fleet].recent(now) else {
                 continue;
@@ -258,7 +428,7 @@ impl Leader {
     }
 
     /// Frees the loans that have ended, and drops the empty accounts of removed regions.
-    pub(super) fn release_loans(&mut self, now: Nanos) {
+    pub(in crate::leader) fn release_loans(&mut self, now: Nanos) {
         let regions = &self.loans.regions;
         self.loans.accounts.retain(|id, account| {
             account.enter(*id, &mut self.book, now);
@@ -268,7 +438,7 @@ impl Leader {
 
     /// Adopts the loans in the register of an older leader, and returns the rest of it. `longest_lease` is that of
     /// `term`: a register with loans states their length instead.
-    pub(super) fn adopt_loans<'r>(
+    pub(in crate::leader) fn adopt_loans<'r>(
         &mut self,
         record: &'r EnvelopeRecord,
         longest_lease: Duration,
@@ -350,7 +520,81 @@ fn scaled(amount: u64, part: u64, whole: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use weir_model::{
+        Term, UnitsPerSecond,
+        loans::{LeaderId, LentLimit},
+        policy::Cost,
+    };
+
     use super::*;
+
+    const LIMIT: LimitId = LimitId(1);
+    const ACCOUNT: NodeId = NodeId::from_u128(1);
+    const LENGTH: Duration = Duration::from_secs(5);
+
+    fn offer(generation: u64, rate: u64) -> Offer {
+        let limit = LentLimit {
+            id: LIMIT,
+            cost: Cost::Packets,
+            scale: Scale::default(),
+        };
+        let amount = Amount {
+            rate: UnitsPerSecond(rate),
+            ..Amount::ZERO
+        };
+        Offer {
+            borrower: LeaderId {
+                term: Term(1),
+                node: ACCOUNT,
+                since: Nanos::ZERO,
+            },
+            generation: Generation(generation),
+            anchor: Nanos::ZERO,
+            length: LENGTH,
+            loans: Vec::from([Loan { limit, amount }]),
+        }
+    }
+
+    fn entered(account: &mut LoanAccount, now: Nanos) -> u64 {
+        let mut book = Book::default();
+        account.enter(ACCOUNT, &mut book, now);
+        book.envelope(ACCOUNT, LIMIT).rate.0
+    }
+
+    #[test]
+    fn an_offer_counts_until_a_later_one_is_acknowledged_or_it_ends() {
+        let mut account = LoanAccount::default();
+        account.propose(offer(1, 9), Nanos::ZERO);
+        account.commit();
+        account.propose(offer(2, 4), Nanos::ZERO);
+        account.acknowledge(Generation(2));
+        assert_eq!(
+            entered(&mut account, Nanos::ZERO),
+            9,
+            "the second offer has not left"
+        );
+        account.commit();
+        account.acknowledge(Generation(2));
+        assert_eq!(entered(&mut account, Nanos::ZERO + LENGTH), 4);
+        assert_eq!(
+            entered(&mut account, Nanos::ZERO + lease_expiry_wait_for(LENGTH)),
+            0
+        );
+    }
+
+    #[test]
+    fn merged_offers_keep_their_maximum() {
+        let mut account = LoanAccount::default();
+        for generation in 1..=200 {
+            account.propose(offer(generation, 1_000 - generation), Nanos::ZERO);
+        }
+        account.commit();
+        assert_eq!(account.bookings.len(), MAX_BOOKINGS);
+        account.acknowledge(Generation(100));
+        assert_eq!(entered(&mut account, Nanos::ZERO), 999);
+        account.acknowledge(Generation(200));
+        assert_eq!(entered(&mut account, Nanos::ZERO), 800);
+    }
 
     #[test]
     fn the_spare_rate_goes_to_the_regions_that_lack_some() {

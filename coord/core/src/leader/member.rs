@@ -8,7 +8,7 @@ use weir_model::{
     message::{LimitReport, ListReport, Report, Timestamp},
 };
 
-use super::{condition::Condition, rows::LatestRows};
+use super::{health::Condition, rows::LatestRows};
 use crate::{
     book::{LimitSlot, NodeSlot},
     demand::Meter,
