@@ -69,7 +69,7 @@ impl RunningGate {
             .counting
             .lack_of_protection()
             .or_else(|| self.own_obstacle());
-        own.or_else(|| self.counting.handicap())
+        own.or_else(|| self.counting.impairment())
     }
 
     /// Returns an obstacle that does not follow from a comparison with other gates.

@@ -12,9 +12,9 @@ use weir_model::{
     Nanos, NodeId, Term,
     health::{GateHealth, ProcessHealth},
     partition::{
-        Gap, Gate, GateId, GateLease, GatePhase, GateReport, Heritage, HostGates, HostVerdict,
-        MAX_GAPS, MAX_GATES_PER_HOST, MAX_NAMED_GATES, PARTITIONS, Partition, Replica, Row,
-        RowEvent, RowEventKind, StoreId, Table, Version,
+        Gap, Gate, GateId, GateLease, GatePhase, GateReport, HostGates, HostVerdict, MAX_GAPS,
+        MAX_GATES_PER_HOST, MAX_NAMED_GATES, PARTITIONS, Partition, Replica, Row, RowEvent,
+        RowEventKind, StoreId, Table, TableOrigin, Version,
     },
     regions::{Portion, Span, WorldSeed},
     time::nanos_of,
@@ -141,10 +141,10 @@ impl From<&Table> for v1::Table {
             gate_count: table.gates,
             has_successor: table.has_successor,
             awaits_disks: table.awaits_disks,
-            heritage: (table.heritage.since_s > 0).then(|| v1::Heritage {
-                since_s: table.heritage.since_s,
-                source_since_s: table.heritage.source.0,
-                source_version: encode_version(table.heritage.source.1),
+            origin: (table.origin.since_s > 0).then(|| v1::TableOrigin {
+                since_s: table.origin.since_s,
+                source_since_s: table.origin.source.0,
+                source_version: encode_version(table.origin.source.1),
             }),
             portion: table.portion.as_deref().map(Into::into),
             rows: rows.collect(),
@@ -183,9 +183,9 @@ impl TryFrom<v1::Table> for Table {
             has_successor: wire.has_successor,
             awaits_disks: wire.awaits_disks,
             portion: portion.map(Arc::new),
-            heritage: wire
-                .heritage
-                .map_or_else(Heritage::default, |wire| Heritage {
+            origin: wire
+                .origin
+                .map_or_else(TableOrigin::default, |wire| TableOrigin {
                     since_s: wire.since_s,
                     source: (wire.source_since_s, decode_version(wire.source_version)),
                 }),

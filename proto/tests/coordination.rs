@@ -18,7 +18,7 @@ use weir_model::{
         Propose, Refuse, Report, Row, Timestamp, ToNode,
     },
     prefix::Prefix,
-    register::{EnvelopeRecord, LimitEnvelope, NodeEnvelope, RegisterUpdate},
+    register::{LimitEnvelope, NodeEnvelope, Register, RegisterUpdate},
 };
 use weir_proto::{MAX_LISTS, MAX_MESSAGE_BYTES, MAX_ROWS, WireError, coordination::v1};
 
@@ -213,9 +213,9 @@ fn update() -> impl Strategy<Value = RegisterUpdate> {
     })
 }
 
-fn record() -> impl Strategy<Value = EnvelopeRecord> {
+fn record() -> impl Strategy<Value = Register> {
     (position(), any::<(u64, u64)>(), envelopes()).prop_map(|(position, (lease, policy), nodes)| {
-        EnvelopeRecord {
+        Register {
             term: position.term,
             generation: position.generation,
             lease: Duration::from_nanos(lease),

@@ -10,7 +10,7 @@ use prost::Message as _;
 use weir_model::{
     Nanos, NodeId, Term,
     partition::{
-        Gate, GateId, GatePhase, GateReport, Heritage, Partition, Row, StoreId, Table, Version,
+        Gate, GateId, GatePhase, GateReport, Partition, Row, StoreId, Table, TableOrigin, Version,
     },
     regions::{Places, Portion, WorldSeed},
 };
@@ -48,7 +48,7 @@ prop_compose! {
         let table = Table {
             seed,
             portion,
-            heritage: Heritage { since_s, source: (source_s, version) },
+            origin: TableOrigin { since_s, source: (source_s, version) },
             rows: Partition::all().take(rows).map(|one| (one, row.clone())).collect(),
             ..Table::default()
         };

@@ -65,8 +65,8 @@ proptest! {
         let mut bytes = v1::News::from(&news()).encode_to_vec();
         *index.get_mut(&mut bytes) = byte;
         if let Ok(Ok(news)) = v1::News::decode(&*bytes).map(WorldNews::try_from) {
-            for first in 0..Places::WHEEL {
-                let parts = news.record.regions.iter().map(|region| region.places.deal(1, first.into()));
+            for first in 0..Places::COUNT {
+                let parts = news.record.regions.iter().map(|region| region.places.part_of(1, first.into()));
                 prop_assert_eq!(parts.sum::<u32>(), 1);
             }
         }

@@ -12,7 +12,7 @@ use weir_model::{
         Row, Timestamp, ToNode,
     },
     prefix::Prefix,
-    register::{EnvelopeRecord, LimitEnvelope, NodeEnvelope, RegisterUpdate},
+    register::{LimitEnvelope, NodeEnvelope, Register, RegisterUpdate},
     rows::Rows,
 };
 use weir_proto::{
@@ -391,7 +391,7 @@ fn a_register_above_the_largest_rate_survives_encoding() {
         timestamp: Timestamp::default(),
         term: Term(2),
         abstains: false,
-        register: Some(EnvelopeRecord {
+        register: Some(Register {
             term: Term(1),
             generation: Generation(2),
             lease: Duration::from_secs(2),

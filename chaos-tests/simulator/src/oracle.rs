@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt};
 
-use weir_coord_core::{record::EnvelopeRecord, timing::DRIFT_PER_MILLE};
+use weir_coord_core::{record::Register, timing::DRIFT_PER_MILLE};
 use weir_model::{
     Amount, Generation, HotKey, Nanos, Policy, PolicyVersion, Scale, Term, message::ProposalId,
 };
@@ -220,7 +220,7 @@ impl Oracle {
     }
 
     /// Records a register that the leader of a term has received before it began.
-    pub(super) fn record_register(&mut self, term: Term, register: &EnvelopeRecord) {
+    pub(super) fn record_register(&mut self, term: Term, register: &Register) {
         let position = ProposalId {
             term: register.term,
             generation: register.generation,

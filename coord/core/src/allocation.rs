@@ -7,7 +7,7 @@ use core::cmp::Reverse;
 use weir_model::{Amount, Limit, Units, UnitsPerSecond};
 
 use crate::{
-    book::{Entry, Holding, LimitTotals},
+    ledger::{Entry, Holding, LimitTotals},
     share::{ShareRequest, divide},
     usual,
 };

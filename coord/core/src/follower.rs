@@ -45,7 +45,7 @@ use weir_model::{
 
 use crate::{
     pace::Pace,
-    register::Register,
+    register::RegisterCopy,
     rules::{Mutation, Rules},
     slots::Cached,
     timing::max_period_for,
@@ -143,7 +143,7 @@ pub struct Follower {
     membership_bound: Nanos,
     /// The end in the kernel, which may be earlier than the saved one.
     enforced_membership_end: Nanos,
-    register: Register,
+    register: RegisterCopy,
     abstains_until: Nanos,
     pace: Pace,
     /// The largest recent slowness of the clock, in parts per million, and the time until which it applied.
@@ -203,11 +203,11 @@ impl Follower {
             membership_end: Nanos::NEVER,
             membership_bound: Nanos::NEVER,
             enforced_membership_end: Nanos::NEVER,
-            register: Register::default(),
+            register: RegisterCopy::default(),
             abstains_until: config.abstains_until,
             pace: Pace::default(),
             recent_slowness: (0, Nanos::ZERO),
-            borrowed: Cached(None),
+            borrowed: Cached::new(None),
             rules,
             commands: VecDeque::new(),
         }
@@ -244,8 +244,8 @@ impl Follower {
 
     /// Returns the part of the worldwide grants with `keep` that other regions have lent; `None` before the first commit.
     #[must_use]
-    pub const fn borrowed(&self) -> Option<PartsPerMillion> {
-        self.borrowed.0
+    pub fn borrowed(&self) -> Option<PartsPerMillion> {
+        *self.borrowed
     }
 
     /// Returns the latest proposal, also while its policy is being activated.
@@ -542,7 +542,7 @@ impl Follower {
             .collect();
         let hot = proposed.message.hot.clone();
         let renewal = self.membership_renewal(&proposed.message);
-        self.borrowed = Cached(Some(commit.borrowed));
+        self.borrowed = Cached::new(Some(commit.borrowed));
         self.start_unleased_share();
         self.add_hot_keys(hot);
         if !grants.is_empty() {

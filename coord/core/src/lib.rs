@@ -10,7 +10,6 @@
 extern crate alloc;
 
 pub mod allocation;
-pub mod book;
 pub mod candidacy;
 pub mod carry;
 pub mod demand;
@@ -19,6 +18,7 @@ pub mod host;
 pub mod identity;
 pub mod key_demands;
 pub mod leader;
+pub mod ledger;
 pub mod member;
 pub mod pace;
 pub mod partitions;

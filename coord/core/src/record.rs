@@ -4,7 +4,7 @@ use alloc::{string::String, vec::Vec};
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
-pub use weir_model::register::{EnvelopeRecord, LimitEnvelope, NodeEnvelope, RegisterUpdate};
+pub use weir_model::register::{LimitEnvelope, NodeEnvelope, Register, RegisterUpdate};
 use weir_model::{Amount, Incarnation, Limit, LimitId, NodeId, PolicyVersion, Scale, Term};
 
 /// The result of a conditional write.

@@ -11,12 +11,12 @@ use weir_model::{
     Amount, NodeId, PolicyVersion,
     message::{ProposalId, Shared},
     partition::Table,
-    register::{EnvelopeRecord, LimitEnvelope, NodeEnvelope, RegisterUpdate},
+    register::{LimitEnvelope, NodeEnvelope, Register, RegisterUpdate},
 };
 
 /// A voter's copy of the register.
 #[derive(Clone, Debug, Default, Hash)]
-pub struct Register {
+pub struct RegisterCopy {
     content: Option<Content>,
     /// An update without one leaves it in place.
     partitions: Option<Shared<Table>>,
@@ -31,7 +31,7 @@ struct Content {
     nodes: BTreeMap<NodeId, Vec<LimitEnvelope>>,
 }
 
-impl Register {
+impl RegisterCopy {
     /// Applies the update that came with the proposal at `position`. Returns false if the update is
     /// based on a generation that this copy has not reached. An update can be applied to its base
     /// and to every later generation of the same term, since it has the new values of all entries
@@ -94,13 +94,13 @@ impl Register {
 
     /// Returns the whole register, for a promise.
     #[must_use]
-    pub fn record(&self) -> Option<EnvelopeRecord> {
+    pub fn record(&self) -> Option<Register> {
         let content = self.content.as_ref()?;
         let nodes = content.nodes.iter().map(|(node, limits)| NodeEnvelope {
             node: *node,
             limits: limits.clone(),
         });
-        Some(EnvelopeRecord {
+        Some(Register {
             term: content.position.term,
             generation: content.position.generation,
             lease: content.lease,
@@ -193,7 +193,7 @@ mod tests {
 
     #[test]
     fn a_partial_update_needs_its_base() {
-        let mut register = Register::default();
+        let mut register = RegisterCopy::default();
         assert!(!register.take(at(1, 2), POLICY, &update(Some(1), &[(1, 5)])));
         assert!(register.take(at(1, 3), POLICY, &update(None, &[(1, 5), (2, 7)])));
         assert!(!register.take(at(1, 5), POLICY, &update(Some(4), &[(1, 6)])));

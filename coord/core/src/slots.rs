@@ -28,7 +28,27 @@ impl NodeSlot {
 
 /// A value derived from the rest of a state. It is left out of the state's hash.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Cached<T>(pub(crate) T);
+pub(crate) struct Cached<T>(T);
+
+impl<T> Cached<T> {
+    pub(crate) const fn new(value: T) -> Self {
+        Self(value)
+    }
+}
+
+impl<T> core::ops::Deref for Cached<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.0
+    }
+}
+
+impl<T> core::ops::DerefMut for Cached<T> {
+    fn deref_mut(&mut self) -> &mut T {
+        &mut self.0
+    }
+}
 
 impl<T> Hash for Cached<T> {
     fn hash<H: Hasher>(&self, _: &mut H) {}

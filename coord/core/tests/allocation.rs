@@ -2,7 +2,7 @@
 
 use weir_coord_core::{
     allocation::{AllocationInput, step, targets},
-    book::{Book, Entry, Holding},
+    ledger::{Entry, Holding, Ledger},
 };
 use weir_model::{Amount, Limit, Units, UnitsPerSecond, policy::OnExpiry};
 
@@ -37,13 +37,13 @@ fn divided(limit: &Limit, demands: &[u64]) -> Vec<Entry> {
 }
 
 fn divided_with_usual(limit: &Limit, demands: &[u64], usual: &[u64]) -> Vec<Entry> {
-    let mut book = Book::default();
-    book.set_limits([limit]);
+    let mut ledger = Ledger::default();
+    ledger.set_limits([limit]);
     let mut inputs = inputs(demands);
     for (input, usual) in inputs.iter_mut().zip(usual) {
         input.usual = UnitsPerSecond(usual.saturating_mul(1 << 10));
     }
-    let totals = book.totals(book.limit_slot(limit.id).unwrap());
+    let totals = ledger.totals(ledger.limit_slot(limit.id).unwrap());
     let targets = targets(limit, limit.budget, &inputs, totals);
     step(limit, &inputs, &targets, totals).collect()
 }

@@ -124,16 +124,16 @@ proptest! {
             ..limit(1, 1, 0)
         };
         let [first, second, third] = [0, there, back].map(most);
-        let book = [whole.rescaled_up(first.scale, second.scale)];
-        let book = [book[0], book[0].rescaled_up(second.scale, third.scale)];
+        let ledger = [whole.rescaled_up(first.scale, second.scale)];
+        let ledger = [ledger[0], ledger[0].rescaled_up(second.scale, third.scale)];
         let left = rescale_lease(&held(&first, whole), &first, &second, NOW, Rules::ALL).unwrap();
-        prop_assert!(left.amount.fits(book[0]));
+        prop_assert!(left.amount.fits(ledger[0]));
         let left = rescale_lease(&left, &second, &third, NOW, Rules::ALL).unwrap();
-        prop_assert!(left.amount.fits(book[1]));
+        prop_assert!(left.amount.fits(ledger[1]));
         prop_assert!(left.amount.fits(third.budget));
         // A node that has not activated the second policy still has the whole amount.
         let straight = rescale_lease(&held(&first, whole), &first, &third, NOW, Rules::ALL).unwrap();
-        prop_assert!(straight.amount.fits(book[1]));
+        prop_assert!(straight.amount.fits(ledger[1]));
     }
 
     /// Leases within the old budget are, without floors, within the new budget after the

@@ -20,7 +20,7 @@ use weir_model::{
     message::{Ack, FromNode, LimitReport, Promise, ProposalId, Refuse, Report, Timestamp, ToNode},
     policy::FleetSettings,
     prefix::Prefix,
-    register::{EnvelopeRecord, LimitEnvelope, NodeEnvelope},
+    register::{LimitEnvelope, NodeEnvelope, Register},
 };
 
 use crate::{limits::limit, node};
@@ -275,7 +275,7 @@ fn report() -> impl Strategy<Value = FromNode> {
         })
 }
 
-fn register() -> impl Strategy<Value = EnvelopeRecord> {
+fn register() -> impl Strategy<Value = Register> {
     (position(), known_limit(), amount(), amount()).prop_map(|(position, limit, amount, floor)| {
         let envelope = LimitEnvelope {
             limit,
@@ -283,7 +283,7 @@ fn register() -> impl Strategy<Value = EnvelopeRecord> {
             amount,
             floor,
         };
-        EnvelopeRecord {
+        Register {
             term: position.term,
             generation: position.generation,
             lease: std::time::Duration::from_secs(3_600),

@@ -7,8 +7,8 @@ use weir_coord_core::{
     follower::{Follower, FollowerConfig},
     leader::{Command, Input, Leader, TermStart},
     record::{
-        EnvelopeRecord, LimitEnvelope, LiveNode, LiveRecord, MemberRecord, NodeEnvelope,
-        PolicyRecord, StoreOutcome, TermRecord,
+        LimitEnvelope, LiveNode, LiveRecord, MemberRecord, NodeEnvelope, PolicyRecord, Register,
+        StoreOutcome, TermRecord,
     },
     rules::Rules,
     timing::Timing,
@@ -130,7 +130,7 @@ impl Fleet {
                 floor: Amount::ZERO,
             }],
         };
-        let adopted = EnvelopeRecord {
+        let adopted = Register {
             term: Term(1),
             generation: Generation(1_000),
             lease: self.timing.lease,
@@ -141,7 +141,7 @@ impl Fleet {
     }
 
     /// Starts another leader, whose only voter returns this register.
-    fn inherit(&mut self, register: EnvelopeRecord, version: PolicyVersion, limits: Vec<Limit>) {
+    fn inherit(&mut self, register: Register, version: PolicyVersion, limits: Vec<Limit>) {
         let node = NodeId::from_u128(1);
         let members = self.nodes.keys().map(|node| member(node.0.as_u128()));
         let term_start = TermStart {
@@ -278,7 +278,7 @@ fn floors_of_a_removed_member_go_to_others() {
             floor: web.floor,
         }],
     };
-    let record = EnvelopeRecord {
+    let record = Register {
         term: Term(0),
         generation: Generation(7),
         lease: Timing::DEFAULT.lease,

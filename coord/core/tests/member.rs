@@ -5,7 +5,7 @@ use std::time::Duration;
 use weir_coord_core::{
     candidacy::QueuePosition,
     member::{
-        Event, HostUpdate, Inherited, Leadership, Member, MemberConfig, Output, Recollection,
+        Event, HostUpdate, Inherited, Leadership, Member, MemberConfig, Output, RecordsAge,
         Request, VoterAnswer,
     },
     record::{LiveNode, LiveRecord, PolicyRecord, Roster, TermRecord},
@@ -403,7 +403,7 @@ fn a_former_voter_leaves_the_repair_to_the_leader_of_a_later_term() {
         term: Term(1),
         suspects: false,
         newest: None,
-        leadership: Some(Leadership::Missing(Recollection {
+        leadership: Some(Leadership::Missing(RecordsAge {
             voters_since: None,
             term: Term(2),
             roster_version: None,

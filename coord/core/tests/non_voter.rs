@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use weir_coord_core::{leader::Input, record::EnvelopeRecord};
+use weir_coord_core::{leader::Input, record::Register};
 use weir_model::{
     Amount, Generation, Incarnation, PolicyVersion, Term,
     message::{FromNode, Promise, Timestamp},
@@ -14,7 +14,7 @@ use crate::successive_leaders::{FIRST, NON_VOTER, SECOND, TIMING, World, id, the
 
 /// Starts a take-over while the first leader's grants use the whole budget. A non-voter answers
 /// first, with this register.
-fn taken_over(register: EnvelopeRecord) -> World {
+fn taken_over(register: Register) -> World {
     let mut world = World::new();
     world.begin();
     world.cut = vec![FIRST];
@@ -38,8 +38,8 @@ fn taken_over(register: EnvelopeRecord) -> World {
 }
 
 /// Returns an invented register that is newer than that of any voter.
-fn made_up() -> EnvelopeRecord {
-    EnvelopeRecord {
+fn made_up() -> Register {
+    Register {
         term: Term(1),
         generation: Generation(u64::MAX),
         lease: TIMING.lease,
@@ -65,7 +65,7 @@ fn a_register_of_a_non_voter_blocks_no_budget() {
         amount: the_limit().budget,
         floor: Amount::ZERO,
     };
-    let mut world = taken_over(EnvelopeRecord {
+    let mut world = taken_over(Register {
         lease: Duration::from_secs(1 << 32),
         nodes: vec![NodeEnvelope {
             node: id(99),
@@ -87,7 +87,7 @@ fn a_register_of_a_non_voter_blocks_no_budget() {
 
 #[test]
 fn a_policy_version_of_a_non_voter_is_ignored() {
-    let mut world = taken_over(EnvelopeRecord {
+    let mut world = taken_over(Register {
         policy: PolicyVersion(u64::MAX),
         ..made_up()
     });

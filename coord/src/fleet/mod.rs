@@ -45,7 +45,7 @@ pub enum Notice {
     /// ZooKeeper has confirmed the identity of the fleet.
     Identity(FleetId),
     /// The saved state belongs to another fleet, and has to be set aside.
-    Stranger,
+    ForeignState,
     /// Daemons of too old a release run in the fleet, so this one has to exit.
     OldMembers {
         /// A sentence that names them, with the remedy.
@@ -358,7 +358,7 @@ impl Fleet {
                 return update.map(Notice::Host);
             }
             Event::Identity(id) => return Some(Notice::Identity(id)),
-            Event::Stranger => return Some(Notice::Stranger),
+            Event::ForeignState => return Some(Notice::ForeignState),
             Event::OldMembers { problem } => return Some(Notice::OldMembers { problem }),
             Event::Notes(notes) => self.notes = notes,
             Event::Live(live) => member.set_live(live),

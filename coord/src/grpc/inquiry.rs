@@ -10,7 +10,7 @@ use tokio::{sync::mpsc, time::timeout};
 use tonic::transport::{Channel, Endpoint};
 use tracing::debug;
 use uuid::Uuid;
-use weir_coord_core::member::{LeaderAddress, Leadership, Recollection, VoterAnswer};
+use weir_coord_core::member::{LeaderAddress, Leadership, RecordsAge, VoterAnswer};
 use weir_model::{NodeId, Term};
 use weir_proto::coordination::v1::{
     self, coordination_client::CoordinationClient, suspect_response,
@@ -101,7 +101,7 @@ impl Inquiry {
 pub(super) fn encode_leadership(leadership: Leadership) -> suspect_response::Leadership {
     match leadership {
         Leadership::Commits => suspect_response::Leadership::Commits(true),
-        Leadership::Missing(known) => suspect_response::Leadership::Missing(v1::Recollection {
+        Leadership::Missing(known) => suspect_response::Leadership::Missing(v1::RecordsAge {
             voters_since: known.voters_since.map(|term| term.0),
             term: known.term.0,
             roster_version: known.roster_version,
@@ -112,7 +112,7 @@ pub(super) fn encode_leadership(leadership: Leadership) -> suspect_response::Lea
 fn decode_leadership(wire: suspect_response::Leadership) -> Leadership {
     match wire {
         suspect_response::Leadership::Commits(_) => Leadership::Commits,
-        suspect_response::Leadership::Missing(known) => Leadership::Missing(Recollection {
+        suspect_response::Leadership::Missing(known) => Leadership::Missing(RecordsAge {
             voters_since: known.voters_since.map(Term),
             term: Term(known.term),
             roster_version: known.roster_version,

@@ -72,7 +72,7 @@ impl Directory {
         session: PlainSession,
         listings: mpsc::Sender<(Self, Listing)>,
     ) -> Infallible {
-        let mut follower = Follower {
+        let mut follower = DirectoryFollower {
             directory: self,
             znodes: BTreeMap::new(),
             unread: 0,
@@ -113,7 +113,7 @@ impl Directory {
 }
 
 /// The state of a directory, which outlives sessions.
-struct Follower {
+struct DirectoryFollower {
     directory: Directory,
     znodes: BTreeMap<String, Instance>,
     unread: usize,
@@ -122,7 +122,7 @@ struct Follower {
     listings: mpsc::Sender<(Directory, Listing)>,
 }
 
-impl Follower {
+impl DirectoryFollower {
     /// Follows the directory until a read fails or the session ends.
     async fn watch(&mut self, client: &Client) -> Result<Infallible, Error> {
         let mut watcher = watch_below(client, &self.directory.path).await?;

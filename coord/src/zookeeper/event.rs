@@ -42,7 +42,7 @@ pub enum Event {
     Identity(FleetId),
     /// This host's saved state belongs to another fleet, and has to be set aside. The shell does nothing more. Kind:
     /// identity.
-    Stranger,
+    ForeignState,
     /// Daemons of too old a release were registered before this one. The shell does nothing more. Kind: identity.
     OldMembers {
         /// A sentence that names them, with the remedy.
@@ -289,7 +289,7 @@ impl Event {
             Self::Unreachable { .. } => Kind::Reach,
             Self::Refused(_) | Self::Accepted => Kind::Refusal,
             Self::Registered { .. } => Kind::Registration,
-            Self::Identity(_) | Self::Stranger | Self::OldMembers { .. } => Kind::Identity,
+            Self::Identity(_) | Self::ForeignState | Self::OldMembers { .. } => Kind::Identity,
             Self::Notes(_) => Kind::Notes,
             Self::Term { .. } => Kind::Term,
             Self::Members(_) => Kind::Members,

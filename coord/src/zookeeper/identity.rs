@@ -54,7 +54,7 @@ enum Step {
     Admitted(Option<FleetId>),
     Again,
     Waiting,
-    Stranger,
+    ForeignState,
 }
 
 /// Returns once ZooKeeper has the fleet of `home`, and gives `home` its identity. Never returns for a host whose state
@@ -70,8 +70,8 @@ pub(super) async fn admit(session: &mut Session, home: &mut Home) {
                 retries.report(session, Refusal::OtherFleet { root });
                 sleep(WAIT_PAUSE).await;
             }
-            Ok(Step::Stranger) => {
-                session.outbox.publish(Event::Stranger);
+            Ok(Step::ForeignState) => {
+                session.outbox.publish(Event::ForeignState);
                 return std::future::pending().await;
             }
             Err(error) => retries.failed(session, path::IDENTITY, &error).await,
@@ -112,7 +112,7 @@ async fn compare(session: &Session, home: &Home, waited: Duration) -> Result<Ste
     let version = stored.map(|(_, version)| version);
     // The end of this host's session also takes its candidacy out of the way of the other fleet.
     if home.id.is_some() && record.is_some_and(|record| record.displaced == home.id) {
-        return Ok(Step::Stranger);
+        return Ok(Step::ForeignState);
     }
     if let Some(record) = record.filter(|record| record.is_displacing) {
         if Some(record.id) == home.id && waited >= DISPLACEMENT_TIMEOUT {
@@ -134,7 +134,7 @@ async fn compare(session: &Session, home: &Home, waited: Duration) -> Result<Ste
         before_restore: None,
         is_displacing: false,
     };
-    let note = Note::Stranger(own.id);
+    let note = Note::ForeignHost(own.id);
     match verdict {
         Verdict::Join if id.is_some() => {
             if waited >= WAIT_PAUSE {
@@ -170,7 +170,7 @@ async fn compare(session: &Session, home: &Home, waited: Duration) -> Result<Ste
             .leave(node, client, session.acls)
             .await
             .map(|()| Step::Waiting),
-        Verdict::SetAside => Ok(Step::Stranger),
+        Verdict::SetAside => Ok(Step::ForeignState),
     }
 }
 
@@ -225,7 +225,7 @@ async fn survey(session: &Session, home: &Home, id: Option<FleetId>) -> Result<F
             && has_majority_in_each(&[record.voters], &live)
     };
     let fellows = notes
-        .strangers
+        .foreign_hosts
         .iter()
         .filter(|(fleet, _)| Some(*fleet) == home.id);
     Ok(Found {

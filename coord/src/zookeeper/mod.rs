@@ -99,8 +99,8 @@ pub use saved_trial::SavedTrial;
 pub use settings::{FLEET_NAME_MAX, SESSION_TIMEOUT_DEFAULT, Settings, SettingsError};
 pub use store::{
     DocumentKind, Documents, Edition, Experiments, InForce, KeySet, Keys, Mark, Registration,
-    Registrations, RequestsRevisions, RequestsState, Revision, Store, StoredExperiments,
-    StoredRequests, StoredWorld, WorldStore,
+    Registrations, RequestsRevisions, RequestsState, Store, StoredExperiments, StoredRequests,
+    StoredWorld, WorldStore, ZnodeState,
 };
 
 pub(crate) use acls::have_same_entries;

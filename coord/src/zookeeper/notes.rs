@@ -26,14 +26,14 @@ pub struct Notes {
     /// The identities for which another host waits, each with the address of that host.
     pub copies: Vec<(NodeId, String)>,
     /// The hosts that wait outside, each with the fleet of its saved state.
-    pub(super) strangers: BTreeSet<(FleetId, NodeId)>,
+    pub(super) foreign_hosts: BTreeSet<(FleetId, NodeId)>,
 }
 
 /// One note.
 pub(super) enum Note<'a> {
     Stopped { has_gate: bool },
     Copy { address: &'a str },
-    Stranger(FleetId),
+    ForeignHost(FleetId),
 }
 
 impl Notes {
@@ -54,7 +54,7 @@ impl Notes {
                     notes.copies.push((node, address.to_owned()))
                 }
                 (Some("stranger"), Some(node), Some(fleet)) => notes
-                    .strangers
+                    .foreign_hosts
                     .extend(fleet.parse().map(|id| (FleetId(id), node))),
                 _ => {}
             }
@@ -74,7 +74,7 @@ impl Note<'_> {
             Self::Stopped { has_gate: false } => format!("stopped_{node}"),
             Self::Stopped { has_gate: true } => format!("stopped_{node}_gate"),
             Self::Copy { address } => format!("copy_{node}_{address}"),
-            Self::Stranger(fleet) => format!("stranger_{node}_{fleet}"),
+            Self::ForeignHost(fleet) => format!("stranger_{node}_{fleet}"),
         }
     }
 
@@ -87,7 +87,7 @@ impl Note<'_> {
     ) -> Result<(), Error> {
         let mode = match self {
             Self::Stopped { .. } => CreateMode::Persistent,
-            Self::Copy { .. } | Self::Stranger(_) => CreateMode::Ephemeral,
+            Self::Copy { .. } | Self::ForeignHost(_) => CreateMode::Ephemeral,
         };
         let note = format!("{}/{}", path::NOTES, self.name(node));
         for (path, mode) in [(path::NOTES, CreateMode::Persistent), (&note, mode)] {
@@ -172,10 +172,10 @@ mod tests {
         #[test]
         fn notes_are_read_as_they_are_written(node: u128, fleet: u128, has_gate: bool, address in "[a-z_.:0-9\\[\\]-]{0,40}", other in ".*") {
             let (node, fleet) = (NodeId::from_u128(node), FleetId(NodeId::from_u128(fleet).0));
-            let notes = [Note::Stopped { has_gate }, Note::Copy { address: &address }, Note::Stranger(fleet)];
+            let notes = [Note::Stopped { has_gate }, Note::Copy { address: &address }, Note::ForeignHost(fleet)];
             let mut names = notes.map(|note| note.name(node)).to_vec();
             names.push(other);
-            let expected = Notes { stopped: [(node, has_gate)].into(), copies: vec![(node, address)], strangers: [(fleet, node)].into() };
+            let expected = Notes { stopped: [(node, has_gate)].into(), copies: vec![(node, address)], foreign_hosts: [(fleet, node)].into() };
             prop_assert_eq!(Notes::parse(&names), expected);
         }
     }

@@ -10,7 +10,7 @@ use weir_bucket::{
 use crate::{
     environment::{Environment, Turn},
     known::count_protected,
-    packet_state::{Match, PacketState, Progress, Standing, Verdict},
+    packet_state::{BucketAccess, Match, PacketState, Progress, Verdict},
     prepaid::prepay,
 };
 
@@ -137,7 +137,7 @@ fn check_next<E: Environment>(environment: &E, state: &mut PacketState) -> Outco
             check_key(environment, now, commit, one);
         } else {
             check_lease(environment, now, commit, one);
-            if one.verdict == Verdict::Over && one.standing == Standing::Unchecked {
+            if one.verdict == Verdict::Over && one.standing == BucketAccess::Unchecked {
                 state.preferring.set(index);
                 return Outcome::LookUpSource;
             }

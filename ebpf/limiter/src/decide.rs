@@ -23,7 +23,7 @@ use crate::{
     management::{Management, management},
     matching::{applies, tokens, units},
     packet::{Address, Packet, Transport},
-    packet_state::{Match, PacketState, Standing},
+    packet_state::{BucketAccess, Match, PacketState},
     parse::Parsed,
     recent_clock::decide_by_last_reading,
     service_cache::Services,
@@ -403,8 +403,8 @@ fn add_match<E: Environment, const EXTENDED: bool>(
         one.on_expiry = rule.on_expiry;
         one.is_prepaid = rule.prepayment.units != 0;
         one.standing = match rule.prefers_known & 1 {
-            0 => Standing::Equal,
-            _ => Standing::Unchecked,
+            0 => BucketAccess::Equal,
+            _ => BucketAccess::Unchecked,
         };
     }
 }

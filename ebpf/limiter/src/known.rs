@@ -14,7 +14,7 @@ use weir_bucket::{
 use crate::{
     environment::Environment,
     packet::{Address, Family},
-    packet_state::{PacketState, Standing, Verdict},
+    packet_state::{BucketAccess, PacketState, Verdict},
 };
 
 /// Charges the packet to the allowance of its source, for the limit that prefers known sources. Returns true
@@ -30,8 +30,8 @@ pub fn look_up_source<E: Environment>(environment: &E, state: &mut PacketState) 
         return false;
     };
     one.standing = match is_protected {
-        true => Standing::Protected,
-        false => Standing::Unprotected,
+        true => BucketAccess::Protected,
+        false => BucketAccess::Unprotected,
     };
     // In shadow mode the other limits still decide.
     let continues = is_protected || one.shadow;
@@ -145,7 +145,7 @@ pub(crate) fn count_protected<E: Environment>(
     let Some(one) = state.get(state.preferring.get() as usize) else {
         return;
     };
-    if one.standing != Standing::Protected {
+    if one.standing != BucketAccess::Protected {
         return;
     }
     let is_admitted = passes && one.verdict == Verdict::Admits;

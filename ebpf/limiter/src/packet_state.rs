@@ -114,13 +114,13 @@ pub(crate) struct Match {
     /// True if the key shares its bucket.
     pub(crate) pressure: bool,
     pub(crate) verdict: Verdict,
-    pub(crate) standing: Standing,
+    pub(crate) standing: BucketAccess,
 }
 
 /// The part of a leased bucket that a packet may use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(u8)]
-pub(crate) enum Standing {
+pub(crate) enum BucketAccess {
     /// All of it, since the limit does not prefer known sources.
     #[default]
     Equal = 0,
@@ -132,7 +132,7 @@ pub(crate) enum Standing {
     Protected = 4,
 }
 
-impl Standing {
+impl BucketAccess {
     /// Returns true if the packet must leave the headroom untouched.
     #[inline(always)]
     pub(crate) const fn keeps_headroom(self) -> bool {

@@ -6,7 +6,7 @@ use weir_limiter::{Frame as _, Merging, Origin, Parsed};
 
 use crate::{
     context::{Context, FROM_HOST, FROM_INSIDE},
-    environment::{Surroundings, global::with_state},
+    environment::{KernelEnvironment, global::with_state},
     sighting,
 };
 
@@ -64,7 +64,7 @@ pub(crate) fn fast_path<C: Context>(context: C) -> u32 {
     if context.has_passed_before() {
         return C::PASS;
     }
-    let reason = weir_limiter::decide_fast(&Surroundings { context }, || context.regular());
+    let reason = weir_limiter::decide_fast(&KernelEnvironment { context }, || context.regular());
     let Some(reason) = reason else {
         // Without a block of its own, this result would be set before each branch that leads here.
         black_box(());
@@ -87,7 +87,7 @@ pub(crate) fn general_path<C: Context>(context: C, parsed: u32) -> u32 {
         _ if parsed == Parsed::TooManyHeaders as u32 => Parsed::TooManyHeaders,
         _ => Parsed::Malformed,
     };
-    result::<C>(weir_limiter::decide(&Surroundings { context }, |_| parsed).passes())
+    result::<C>(weir_limiter::decide(&KernelEnvironment { context }, |_| parsed).passes())
 }
 
 #[inline(always)]
@@ -99,7 +99,7 @@ const fn result<C: Context>(passes: bool) -> u32 {
 pub(crate) fn find_limits<C: Context>(context: C, count: u32) -> u32 {
     use weir_limiter::{Environment as _, FindNext};
     with_state(|state| {
-        Surroundings { context }.repeat::<FindNext>(count, state);
+        KernelEnvironment { context }.repeat::<FindNext>(count, state);
         0
     })
 }
@@ -107,7 +107,7 @@ pub(crate) fn find_limits<C: Context>(context: C, count: u32) -> u32 {
 #[inline(always)]
 pub(crate) fn find_origin<C: Context>(context: C) -> u32 {
     with_state(
-        |state| match weir_limiter::find_origin(&Surroundings { context }, &state.packet) {
+        |state| match weir_limiter::find_origin(&KernelEnvironment { context }, &state.packet) {
             Some(Origin::Host) => FROM_HOST,
             Some(Origin::Inside) => FROM_INSIDE,
             None => 0,

@@ -72,7 +72,7 @@ impl Block {
         // A region that is cut off judges that by its part.
         let numbers = match own.remote {
             Remote::Unreachable => charge,
-            _ => charge.undealt(),
+            _ => charge.whole(),
         };
         let is_too_large = match charge.limit {
             Limit::Bucket { .. } => numbers.with_hits(charge.hits).exceeds(0),

@@ -17,7 +17,7 @@ use crate::{
     refusal::{Refusal, RefusalContent},
     requester::Requester,
     shared::Admission,
-    standing::{Standing, whole_seconds},
+    standing::{CounterState, whole_seconds},
     subject::Subject,
 };
 
@@ -127,7 +127,7 @@ impl Rule {
             Limit::Quota { quota, .. } => *quota = allowance.capacity(),
             rate => *rate = numbers(allowance),
         }
-        charge.dealt(Some(region.portion()), counting.unix_time())
+        charge.apportioned(Some(region.portion()), counting.unix_time())
     }
 
     /// Returns the numbers and the charge of a client's own bucket within the limit's `allowance`; `None` if it has no
@@ -161,8 +161,8 @@ impl Rule {
         part: u32,
         outcome: &Outcome,
         is_counted: bool,
-    ) -> Standing<'_> {
-        Standing {
+    ) -> CounterState<'_> {
+        CounterState {
             limit: &self.name,
             allowance,
             part: part.saturating_add(outcome.elsewhere),
@@ -320,7 +320,7 @@ impl Rule {
             is_shadow: self.limit.is_shadow && region.is_some(),
             ..Charge::new(key, whole, hits.into())
         };
-        charge.dealt(region.as_deref().map(Region::portion), counting.unix_time())
+        charge.apportioned(region.as_deref().map(Region::portion), counting.unix_time())
     }
 
     /// Returns the present windows of a quota, if a time zone or the customer's own month applies.

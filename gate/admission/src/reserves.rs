@@ -24,7 +24,7 @@ pub(crate) async fn wait_for_reserves(
         .charge_all(&[mark(&charge).with_hits(0)], timeout)
         .await[0]
         .before;
-    let may_fit = marks > own_marks && !charge.undealt().exceeds(0);
+    let may_fit = marks > own_marks && !charge.whole().exceeds(0);
     if let Some(block) = Block::of(&item.rule.limit, charge).filter(|_| may_fit) {
         (counting.charge_all(&[block.bucket], timeout).await[0].before == 0).then_some(())?;
     }

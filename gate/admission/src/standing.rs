@@ -15,7 +15,7 @@ const X_RATELIMIT_REMAINING: HeaderName = HeaderName::from_static("x-ratelimit-r
 const X_RATELIMIT_RESET: HeaderName = HeaderName::from_static("x-ratelimit-reset");
 
 /// The state of one counter after a decision.
-pub(crate) struct Standing<'a> {
+pub(crate) struct CounterState<'a> {
     /// The limit's name, which needs no escaping.
     pub(crate) limit: &'a str,
     pub(crate) allowance: Allowance,
@@ -31,7 +31,7 @@ pub(crate) struct Standing<'a> {
     pub(crate) reset: Duration,
 }
 
-impl Standing<'_> {
+impl CounterState<'_> {
     const fn is_shown(&self) -> bool {
         self.is_advertised || self.refuses
     }
@@ -44,10 +44,10 @@ impl Standing<'_> {
 /// Returns the `X-RateLimit` headers, which have room for one counter: the one that refuses for longest, or else
 /// the one with the least left.
 pub(crate) fn x_ratelimit_headers<'a>(
-    standings: impl Iterator<Item = Standing<'a>>,
+    standings: impl Iterator<Item = CounterState<'a>>,
 ) -> impl Iterator<Item = (HeaderName, HeaderValue)> {
     let tightest = standings
-        .filter(Standing::is_shown)
+        .filter(CounterState::is_shown)
         .min_by_key(|one| ((!one.refuses).then(|| one.remaining()), Reverse(one.reset)));
     tightest.into_iter().flat_map(|one| {
         [
@@ -60,12 +60,12 @@ pub(crate) fn x_ratelimit_headers<'a>(
 
 /// Returns `RateLimit` and `RateLimit-Policy` with an item for each counter, or none without counters.
 pub(crate) fn standard_headers<'a>(
-    standings: impl Iterator<Item = Standing<'a>>,
+    standings: impl Iterator<Item = CounterState<'a>>,
 ) -> impl Iterator<Item = (HeaderName, HeaderValue)> {
     const EXPECTED_BYTES: usize = 96;
     let [mut states, mut policies] = [EXPECTED_BYTES; 2].map(String::with_capacity);
-    for standing in standings.filter(Standing::is_shown) {
-        let Standing {
+    for standing in standings.filter(CounterState::is_shown) {
+        let CounterState {
             limit,
             allowance,
             reset,

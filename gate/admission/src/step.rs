@@ -23,7 +23,7 @@ use crate::{
     requester::Requester,
     reserves,
     shared::Admission,
-    standing::Standing,
+    standing::CounterState,
     subject::Subject,
 };
 
@@ -260,7 +260,7 @@ impl Step {
         }
     }
 
-    pub(crate) fn standings(&self) -> impl Iterator<Item = Standing<'_>> {
+    pub(crate) fn standings(&self) -> impl Iterator<Item = CounterState<'_>> {
         let is_admitted = self.counted.is_admitted();
         self.enforced().map(move |(item, outcome)| {
             item.rule.standing(

@@ -1,8 +1,8 @@
 //! Messages between the gates of two regions. They may be lost, late or repeated.
 
 use crate::{
-    errand::{Demand, RegionId},
     limit::{Charge, Receipt},
+    loan_role::{Demand, RegionId},
     message::Block,
 };
 
@@ -19,7 +19,7 @@ pub struct Call {
     pub purpose: Purpose,
 }
 
-/// The content of a [`Call`]. Its charge has the whole numbers of the limit, and the receiver deals them.
+/// The content of a [`Call`]. Its charge has the whole numbers of the limit, and the receiver apportions them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
     /// A test of the link.

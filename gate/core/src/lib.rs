@@ -9,6 +9,7 @@
 extern crate alloc;
 
 // Cores share its state through atomic operations, which a bare target lacks.
+mod apportioning;
 #[cfg(target_has_atomic = "64")]
 pub mod balancing;
 mod boundaries;
@@ -17,18 +18,17 @@ mod calls;
 mod counter;
 mod counts;
 pub mod crowding;
-mod dealing;
 mod deciding;
 pub mod descriptors;
 mod engine;
-mod errand;
 mod family;
 mod fleet;
 mod key;
 mod key_map;
+mod leaderless;
 mod limit;
 mod links;
-mod members;
+mod loan_role;
 mod message;
 mod owners;
 mod peer;
@@ -50,17 +50,17 @@ pub use bucket::Bucket;
 pub use calls::{Call, Caller, Grant, Purpose, Reply};
 pub use counter::Counter;
 pub use engine::{Decision, Detached, Engine, Scope, Statistics};
-pub use errand::{Demand, Errand, Notice, RegionId};
 pub use family::Family;
 pub use key::Key;
 pub use limit::{Charge, Clearing, Limit, Outcome, Receipt, Remote, Sharing, Verdict};
 pub use links::{Output, Ticket};
+pub use loan_role::{Demand, LoanRole, Notice, RegionId};
 pub use message::{
     Answer, Ask, Backup, Block, MAX_COUNTERS_PER_MESSAGE, Message, Record, RecordKind, Recovered,
     Replication,
 };
 pub use owners::{Phase, Row};
-pub use readiness::Handicap;
+pub use readiness::Impairment;
 pub use regions::{MAX_ESTIMATES, MAX_NOTICES, MAX_OPEN_CALLS, OtherRegion, REGION_TIMEOUT};
 pub use resets::MAX_REFUND_AGE;
 pub use rules::Mutation;

@@ -8,9 +8,9 @@ use core::{
 use crate::{
     boundaries::Boundaries,
     bucket::interval_ns,
-    errand::RegionId,
     family::Family,
     key::Key,
+    loan_role::RegionId,
     window::{CALENDAR_MONTH, Period},
 };
 
@@ -205,7 +205,7 @@ pub enum Sharing {
         /// The last tokens of a bucket, which only charges within a minimum may take.
         headroom: u32,
     },
-    /// The regions of a world divide the tokens. See [`Charge::dealt`].
+    /// The regions of a world divide the tokens. See [`Charge::apportioned`].
     World {
         /// The quota or burst of all regions together.
         whole: u32,

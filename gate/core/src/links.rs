@@ -8,9 +8,9 @@ use weir_model::partition::{GateId, Partition};
 use crate::{
     calls::{Call, Caller, Reply},
     counter::Counter,
-    errand::{Errand, RegionId},
     key::Key,
     limit::Outcome,
+    loan_role::{LoanRole, RegionId},
     message::{Backup, MAX_COUNTERS_PER_MESSAGE, Message, Record},
     owners::{Phase, Row},
     peer::{Peer, Pending},
@@ -114,7 +114,7 @@ impl Links {
         peer.insert(id, pending);
         let mut ask = pending.ask;
         ask.hops += 1;
-        if let Errand::HasWaited(waited_ms) = &mut ask.errand {
+        if let LoanRole::HasWaited(waited_ms) = &mut ask.loan_role {
             let waited = now.saturating_sub(pending.asked_at);
             *waited_ms = waited.as_millis().try_into().unwrap_or(u16::MAX);
         }

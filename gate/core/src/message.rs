@@ -10,9 +10,9 @@ use weir_model::{
 
 use crate::{
     counter::Counter,
-    errand::Errand,
     key::Key,
     limit::{Charge, Outcome, Receipt},
+    loan_role::LoanRole,
     owners::{Phase, Row},
     slots::Slot,
     time::{Time, nanos},
@@ -252,7 +252,7 @@ pub struct Ask {
     /// The number of servers that have sent this request.
     pub hops: u8,
     /// Its relation to other regions.
-    pub errand: Errand,
+    pub loan_role: LoanRole,
 }
 
 impl Ask {
@@ -266,7 +266,7 @@ impl Ask {
             wanted: 0,
             slot: 0,
             hops: 0,
-            errand: Errand::Local,
+            loan_role: LoanRole::Local,
         }
     }
 }

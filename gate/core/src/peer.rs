@@ -7,9 +7,9 @@ use weir_model::partition::{GateId, Version};
 
 use crate::{
     calls::Caller,
-    errand::Errand,
     key::Key,
     limit::{Outcome, Remote, Verdict},
+    loan_role::LoanRole,
     message::Ask,
 };
 
@@ -66,19 +66,21 @@ impl Pending {
 
     /// Returns true if the request may wait for the tokens of another region.
     pub(crate) const fn may_wait(&self) -> bool {
-        matches!(self.ask.errand, Errand::MayWait | Errand::HasWaited(_))
-            && !self.ask.is_admitted
+        matches!(
+            self.ask.loan_role,
+            LoanRole::MayWait | LoanRole::HasWaited(_)
+        ) && !self.ask.is_admitted
             && self.ask.charge.hits > 0
     }
 
     /// Returns true if the request comes from another region.
     pub(crate) const fn is_foreign(&self) -> bool {
-        matches!(self.ask.errand, Errand::Foreign(..))
+        matches!(self.ask.loan_role, LoanRole::Foreign(..))
     }
 
     /// Records that the request waits for another region.
     pub(crate) fn begin_wait(&mut self) -> &Self {
-        self.ask.errand = Errand::HasWaited(0);
+        self.ask.loan_role = LoanRole::HasWaited(0);
         // Its owner may change during the wait, also if it has come by a detour. The end of the wait bounds its way.
         self.ask.hops = self.ask.hops.min(1);
         self
@@ -91,9 +93,9 @@ impl Pending {
 
     /// Returns the owner's outcome with the part of other regions in it.
     pub(crate) fn completed(&self, outcome: Outcome) -> Outcome {
-        let remote = match (self.ask.errand, outcome.verdict) {
-            (Errand::HasWaited(_), Verdict::Within) => Remote::Admitted,
-            (Errand::HasWaited(_), _) => Remote::Refused,
+        let remote = match (self.ask.loan_role, outcome.verdict) {
+            (LoanRole::HasWaited(_), Verdict::Within) => Remote::Admitted,
+            (LoanRole::HasWaited(_), _) => Remote::Refused,
             _ if self.is_short => Remote::Refused,
             _ => Remote::None,
         };

@@ -9,7 +9,7 @@ const MAX_LEASE_LAG: Duration = Duration::from_secs(1);
 
 /// The reason why a gate serves worse than the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Handicap {
+pub enum Impairment {
     /// It is outside the largest group of gates that reach each other.
     CutOff,
     /// It has no lease, although another gate has one.
@@ -39,15 +39,15 @@ impl Readiness {
     }
 
     /// Returns `None` also while no gate has a lease, since no other gate would serve better then.
-    pub(crate) fn handicap(&self, has_lease: bool, now: Duration) -> Option<Handicap> {
+    pub(crate) fn impairment(&self, has_lease: bool, now: Duration) -> Option<Impairment> {
         // Without a lease, only a link can show that the cut has ended.
         if self.is_cut_off && (has_lease || !self.has_direct_link) {
-            return Some(Handicap::CutOff);
+            return Some(Impairment::CutOff);
         }
         if self.is_lossy && has_lease {
-            return Some(Handicap::Lossy);
+            return Some(Impairment::Lossy);
         }
         let since = self.lags_since.filter(|_| !has_lease)?;
-        (!self.has_had_lease || now >= since + MAX_LEASE_LAG).then_some(Handicap::WithoutLease)
+        (!self.has_had_lease || now >= since + MAX_LEASE_LAG).then_some(Impairment::WithoutLease)
     }
 }

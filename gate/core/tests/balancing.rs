@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use weir_bucket::mix;
 use weir_gate_core::balancing::{
-    Candidate, Choice, EJECTION_TIME, Health, RetryBudget, SLOW_START, Standing, record_answer,
+    Candidate, Choice, EJECTION_TIME, EndpointHealth, Health, RetryBudget, SLOW_START,
+    record_answer,
 };
 
 const NOW: Duration = Duration::from_secs(100);
@@ -130,7 +131,10 @@ fn an_endpoint_keeps_failing_until_a_success_with_or_without_an_ejection() {
         fail(&all, 0, 4);
         assert!(health.has_failed() && !health.keeps_failing());
         assert_eq!(fail(&all, 0, 1), count == 2);
-        assert_eq!(health.standing(NOW + EJECTION_TIME), Standing::Healthy);
+        assert_eq!(
+            health.standing(NOW + EJECTION_TIME),
+            EndpointHealth::Healthy
+        );
         assert!(health.keeps_failing());
         record_answer(&all, health, false, NOW + EJECTION_TIME);
         assert!(!health.has_failed() && !health.keeps_failing());
@@ -144,7 +148,7 @@ fn three_checks_take_an_endpoint_out_and_two_bring_it_back() {
         .chars()
         .map(|check| {
             health.record_check(check == '+', NOW);
-            if health.standing(NOW) == Standing::Down {
+            if health.standing(NOW) == EndpointHealth::Down {
                 'D'
             } else {
                 'u'

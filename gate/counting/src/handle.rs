@@ -18,7 +18,7 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 use tracing::warn;
-use weir_gate_core::{Charge, Handicap, Key, Limit, Outcome, Verdict, crowding::Room};
+use weir_gate_core::{Charge, Impairment, Key, Limit, Outcome, Verdict, crowding::Room};
 use weir_proto::gate::v1::{Files, Level};
 
 use crate::{
@@ -275,17 +275,17 @@ impl Counting {
 
     /// Returns the reason why this gate of a fleet serves worse than the others, if there is one.
     #[must_use]
-    pub fn handicap(&self) -> Option<&'static str> {
+    pub fn impairment(&self) -> Option<&'static str> {
         if self.0.membership.is_removed.load(Ordering::Relaxed) {
             return Some("its host was removed from the fleet");
         }
-        let handicap = self.hub().with_engine(|engine, now| engine.handicap(now));
-        handicap.map(|handicap| match handicap {
-            Handicap::CutOff => {
+        let impairment = self.hub().with_engine(|engine, now| engine.impairment(now));
+        impairment.map(|impairment| match impairment {
+            Impairment::CutOff => {
                 "it is cut off from other gates; check the port of `[peers] listen`"
             }
-            Handicap::Lossy => "its host loses packets, or lacks processor time",
-            Handicap::WithoutLease => {
+            Impairment::Lossy => "its host loses packets, or lacks processor time",
+            Impairment::WithoutLease => {
                 "it has no lease although other gates have one; check its node"
             }
         })

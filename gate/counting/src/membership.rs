@@ -41,7 +41,7 @@ use crate::{
         listed, local, named,
         port::{self, FleetPort, PortError},
         regions,
-        standing::Standing,
+        standing::PeerAccess,
     },
     protection::Protection,
     seed::Seed,
@@ -217,7 +217,7 @@ impl Membership {
             gap_log,
             lock: None,
         };
-        let links = Links::new(hub.clone(), greeting, settings.timeout).within(Standing {
+        let links = Links::new(hub.clone(), greeting, settings.timeout).within(PeerAccess {
             protection: protection.clone(),
             named: named_gates.clone(),
         });

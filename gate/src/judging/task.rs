@@ -14,7 +14,7 @@ use weir_experiment_host::{
     Judges, LOOK_PERIOD, PendingTallies, RowFiles, Store as _, WAIT_PERIOD,
 };
 use weir_gate_experiments::{FLUSH_PERIOD, Spool};
-use weir_language::experiment::{Documents, Standing};
+use weir_language::experiment::{Comparability, Documents};
 use weir_model::experiment::{End, Phase, Record};
 use weir_proto::tallies::v1::{EventBatch, TallyReport};
 use weir_system::{in_background, unix_time};
@@ -258,8 +258,8 @@ fn next_phase(record: &Record, later: &[Record], documents: &Documents<'_>) -> O
     let is_open = record.phase.is_live()
         || is_latest && matches!(record.phase, Phase::Ended(End::Time | End::Operator));
     match is_open.then(|| documents.standing(&record.experiment))? {
-        Standing::Adopted(arm) => Some(Phase::Adopted { arm }),
-        Standing::Superseded if record.phase.is_live() => Some(Phase::Ended(End::Policy)),
+        Comparability::Adopted(arm) => Some(Phase::Adopted { arm }),
+        Comparability::Superseded if record.phase.is_live() => Some(Phase::Ended(End::Policy)),
         _ => None,
     }
 }

@@ -28,12 +28,12 @@ type EncodedShards = BTreeMap<u8, Bytes>;
 
 /// Puts the bans of updates in force, and saves them.
 #[derive(Clone)]
-pub(super) struct Follower {
+pub(super) struct BanFollower {
     admission: Admission,
     shards: watch::Sender<EncodedShards>,
 }
 
-impl Follower {
+impl BanFollower {
     /// Puts the saved bans in force, and saves later changes in a task.
     pub(super) fn start(state_dir: &Path, admission: Admission) -> Self {
         let follower = Self {

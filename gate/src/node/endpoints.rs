@@ -31,7 +31,7 @@ pub fn follow(
     state_dir: &Path,
     gateway: Gateway,
 ) -> impl Future<Output = Infallible> + use<> {
-    let follower = Follower {
+    let follower = EndpointFollower {
         gateway,
         all: watch::Sender::default(),
     };
@@ -45,13 +45,13 @@ pub fn follow(
     subscribe(socket, follower)
 }
 
-struct Follower {
+struct EndpointFollower {
     gateway: Gateway,
     /// The sum of all changes.
     all: watch::Sender<v1::EndpointChanges>,
 }
 
-impl Subscriber for Follower {
+impl Subscriber for EndpointFollower {
     type Stream = Streaming<v1::EndpointChanges>;
 
     async fn open(&mut self, node: Channel) -> Result<Self::Stream, Status> {
@@ -74,7 +74,7 @@ impl Subscriber for Follower {
     }
 }
 
-impl Follower {
+impl EndpointFollower {
     fn apply(&self, changes: v1::EndpointChanges) {
         for (service, list) in &changes.services {
             self.gateway.set_endpoints(

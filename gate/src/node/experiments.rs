@@ -47,7 +47,7 @@ const MAX_UNWATCHED: Duration = Duration::from_secs(30);
 /// that a reload changes no arm, or if the node has none to send.
 pub(crate) async fn start_following(socket: PathBuf, parts: Arc<RunningGate>) {
     let (starting, started) = oneshot::channel();
-    let follower = Follower {
+    let follower = ExperimentFollower {
         parts,
         starting: Some(starting),
         lost_at: Instant::now(),
@@ -56,7 +56,7 @@ pub(crate) async fn start_following(socket: PathBuf, parts: Arc<RunningGate>) {
     let Err(_dropped) = started.await;
 }
 
-struct Follower {
+struct ExperimentFollower {
     parts: Arc<RunningGate>,
     /// Is dropped after the first message or failure.
     starting: Option<oneshot::Sender<Infallible>>,
@@ -64,7 +64,7 @@ struct Follower {
     lost_at: Instant,
 }
 
-impl Subscriber for Follower {
+impl Subscriber for ExperimentFollower {
     type Stream = (Channel, LiveExperiments, Streaming<LiveExperiments>);
 
     const OPEN_TIMEOUT: Option<Duration> = Some(FIRST_MESSAGE_TIMEOUT);

@@ -30,7 +30,7 @@ const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(1);
 pub async fn follow(socket: PathBuf, state_dir: PathBuf, gateway: Gateway) -> Infallible {
     let (in_force, changes) = watch::channel(InForce::default());
     tokio::spawn(COPY.save_each(&state_dir, changes, InForce::write));
-    let bans = bans::Follower::start(&state_dir, gateway.admission().clone());
+    let bans = bans::BanFollower::start(&state_dir, gateway.admission().clone());
     let feed = Feed {
         socket: socket.clone(),
         state_dir,
@@ -47,7 +47,7 @@ struct Feed {
     socket: PathBuf,
     state_dir: PathBuf,
     gateway: Gateway,
-    bans: bans::Follower,
+    bans: bans::BanFollower,
     /// Its receiver is notified of the complete states, and saves them.
     in_force: watch::Sender<InForce>,
     /// True once this outage is logged. Its later failures neither warn nor read the copy again.

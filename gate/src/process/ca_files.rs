@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, path::Path, thread, time::Duration};
 use weir_admission::system_tls;
 use weir_proxy::Gateway;
 use weir_system::{
-    follow::{Follower, Stamp, Wait},
+    follow::{FileFollower, Stamp, Wait},
     rejections::FileState,
 };
 
@@ -15,7 +15,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Starts a thread that checks each new or changed file.
 pub(super) fn follow(gateway: Gateway) {
-    let mut files = BTreeMap::<String, (Follower, FileState)>::new();
+    let mut files = BTreeMap::<String, (FileFollower, FileState)>::new();
     thread::spawn(move || {
         loop {
             thread::sleep(POLL_INTERVAL);
@@ -27,7 +27,7 @@ pub(super) fn follow(gateway: Gateway) {
             for path in named {
                 let (follower, state) = files
                     .entry(path.to_owned())
-                    .or_insert_with(|| (Follower::default(), FileState::new(path)));
+                    .or_insert_with(|| (FileFollower::default(), FileState::new(path)));
                 if follower.take_change(Stamp::of(path), Wait::Never) {
                     state.record(&system_tls::config(Some(Path::new(path))));
                 }

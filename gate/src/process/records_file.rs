@@ -16,7 +16,7 @@ use weir_model::{
 use weir_proxy::Gateway;
 use weir_system::{
     bounded,
-    follow::{Follower, Stamp, Wait},
+    follow::{FileFollower, Stamp, Wait},
     rejections::FileState,
     unix_ms,
 };
@@ -84,7 +84,7 @@ impl<T: json_lines::Record> RecordsFile<T> {
         peer_files: Option<Arc<PeerFiles>>,
     ) -> impl Future<Output = Infallible> + use<T> {
         let path = requests.with_extension(self.extension);
-        let mut follower = Follower::new(Stamp::of(&path));
+        let mut follower = FileFollower::new(Stamp::of(&path));
         let state = Arc::new(FileState::new(&path));
         self.load(&path, &state, &gateway, peer_files.as_deref());
         async move {

@@ -15,7 +15,7 @@ use weir_language::{
 use weir_model::requests::Requests;
 use weir_proxy::Gateway;
 use weir_system::{
-    follow::{Follower, Stamp, Wait},
+    follow::{FileFollower, Stamp, Wait},
     rejections::FileState,
 };
 
@@ -31,7 +31,7 @@ pub(super) struct RequestsFile {
     /// `None` for a text on the command line, which never changes.
     pub path: Option<PathBuf>,
     scope: Scope,
-    follower: Follower,
+    follower: FileFollower,
     requests: Requests,
     text: String,
 }
@@ -49,7 +49,7 @@ impl RequestsFile {
             requests::check(read, scope)
         };
         Ok(Self {
-            follower: Follower::new(Stamp::of(&path)),
+            follower: FileFollower::new(Stamp::of(&path)),
             requests: read_checked(&path, FileKind::Requests, check, problems)?,
             text,
             path: Some(path),
@@ -64,7 +64,7 @@ impl RequestsFile {
         Some(Self {
             path: None,
             scope,
-            follower: Follower::default(),
+            follower: FileFollower::default(),
             requests: requests.ok()?,
             text,
         })

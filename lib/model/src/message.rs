@@ -14,7 +14,7 @@ use crate::{
     hot::{HeavyKey, HotKey},
     identity::{Generation, Incarnation, LimitId, NodeId, PolicyVersion, Term},
     partition::{GateLease, HostGates, Table, Version},
-    register::{EnvelopeRecord, RegisterUpdate},
+    register::{Register, RegisterUpdate},
     rows::Rows,
     time::Nanos,
 };
@@ -197,7 +197,7 @@ pub struct Promise {
     /// True if the voter started too recently to count: it may have lost a register.
     pub abstains: bool,
     /// The register stored on this voter; `None` if it has none.
-    pub register: Option<EnvelopeRecord>,
+    pub register: Option<Register>,
     /// The partition table stored on this voter.
     pub partitions: Option<Shared<Table>>,
 }

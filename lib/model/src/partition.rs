@@ -169,7 +169,7 @@ impl Gap {
 
 /// The origin of a table that a new fleet has made from the table in its gates' files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Heritage {
+pub struct TableOrigin {
     /// The time at which the new fleet began, in seconds since the Unix epoch; 0 if it had no predecessor.
     pub since_s: u64,
     /// The [position](Table::position) of the newest earlier table that it knows.
@@ -190,7 +190,7 @@ pub struct Table {
     /// True until all owners have had a disk at once. Strict limits admit nothing before, so no gap can arise.
     pub awaits_disks: bool,
     /// Its origin.
-    pub heritage: Heritage,
+    pub origin: TableOrigin,
     /// The fleet's part of the worldwide limits, to which owners confine their charges; `None` outside a world.
     pub portion: Option<Shared<Portion>>,
     /// The rows, in the order of their partitions.
@@ -207,13 +207,13 @@ impl Table {
     /// Returns its place among all tables with its seed. Terms, and so versions, begin anew in a new fleet.
     #[must_use]
     pub const fn position(&self) -> (u64, Version) {
-        (self.heritage.since_s, self.version)
+        (self.origin.since_s, self.version)
     }
 
     /// Returns true if both tables are of one fleet, so that their versions can be compared.
     #[must_use]
     pub fn is_of_fleet_of(&self, other: &Self) -> bool {
-        (self.seed, self.heritage.since_s) == (other.seed, other.heritage.since_s)
+        (self.seed, self.origin.since_s) == (other.seed, other.origin.since_s)
     }
 
     /// Returns true if a row names a file, or lacks its counters.

@@ -17,7 +17,7 @@ use crate::{
 
 /// The upper bound for what each node may spend under this proposal and all earlier ones.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct EnvelopeRecord {
+pub struct Register {
     /// The term of the leader that wrote it.
     pub term: Term,
     /// The proposal that it covers.
@@ -32,7 +32,7 @@ pub struct EnvelopeRecord {
     pub nodes: Vec<NodeEnvelope>,
 }
 
-/// One node of an [`EnvelopeRecord`].
+/// One node of an [`Register`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct NodeEnvelope {
     /// The node.
@@ -60,7 +60,7 @@ pub struct RegisterUpdate {
     /// The generation of the same term on which the update is based: `nodes` has all changes since.
     /// `None` if `nodes` is complete.
     pub base: Option<Generation>,
-    /// The longest lease, as in [`EnvelopeRecord::lease`].
+    /// The longest lease, as in [`Register::lease`].
     pub lease: Duration,
     /// The entries that changed since `base`, with their new values.
     pub nodes: Vec<NodeEnvelope>,

@@ -71,14 +71,14 @@ pub enum Wait {
 /// `S` is the state that a look finds: a stamp, the stamps of several files, or the content of a small one. The default
 /// follower has read nothing, so every state is a change.
 #[derive(Clone, Debug)]
-pub struct Follower<S = Option<Stamp>> {
+pub struct FileFollower<S = Option<Stamp>> {
     /// The state that was read last.
     read: Option<S>,
     /// The state at the last look if it differed, with the number of such looks in a row.
     pending: Option<(S, u32)>,
 }
 
-impl<S> Default for Follower<S> {
+impl<S> Default for FileFollower<S> {
     fn default() -> Self {
         Self {
             read: None,
@@ -87,7 +87,7 @@ impl<S> Default for Follower<S> {
     }
 }
 
-impl<S: PartialEq> Follower<S> {
+impl<S: PartialEq> FileFollower<S> {
     /// Follows a file that is read in this state.
     pub const fn new(read: S) -> Self {
         Self {
@@ -142,7 +142,7 @@ mod tests {
             (Wait::AtMostLooks(2), "bcdefgg", "..d..g."),
             (Wait::AtMostLooks(2), "bcadd", "....d"),
         ] {
-            let mut follower = Follower::new('a');
+            let mut follower = FileFollower::new('a');
             let look = |state| follower.take_change(state, wait).then_some(state);
             let reads = looks.chars().map(look).map(|read| read.unwrap_or('.'));
             assert_eq!(String::from_iter(reads), expected, "{wait:?} {looks}");
@@ -151,7 +151,7 @@ mod tests {
 
     #[test]
     fn a_missing_file_is_a_change_before_the_first_read() {
-        let mut follower: Follower = Follower::default();
+        let mut follower: FileFollower = FileFollower::default();
         assert!(follower.take_change(None, Wait::Never));
         assert!(!follower.take_change(None, Wait::Never));
     }

@@ -9,7 +9,7 @@ use std::{
 
 use tracing::{info, warn};
 use weir_system::{
-    follow::{Follower, Stamp, Wait},
+    follow::{FileFollower, Stamp, Wait},
     rejections::FileState,
 };
 
@@ -35,7 +35,7 @@ struct Shared<T> {
 
 struct State<T> {
     current: Arc<T>,
-    follower: Follower<Stamps>,
+    follower: FileFollower<Stamps>,
     looked: Instant,
     /// True if the latest files could not be used. A remedy such as `chmod` leaves their stamps as they are.
     has_failed: bool,
@@ -68,7 +68,7 @@ impl<T> WatchedFiles<T> {
     where
         T: Send + Sync + 'static,
     {
-        let follower = Follower::new(stamps(&files));
+        let follower = FileFollower::new(stamps(&files));
         let current = Arc::new(make(None)?);
         let looked = Instant::now();
         let state = Mutex::new(State {

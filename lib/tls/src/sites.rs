@@ -17,7 +17,7 @@ use tokio_rustls::TlsAcceptor;
 use tracing::{info, warn};
 use webpki::EndEntityCert;
 use weir_system::{
-    follow::{Follower, Wait},
+    follow::{FileFollower, Wait},
     rejections::FileState,
 };
 
@@ -47,7 +47,7 @@ type Index = BTreeMap<String, Arc<CertifiedKey>>;
 #[derive(Debug)]
 struct Pair {
     file_state: FileState,
-    follower: Follower<Stamps>,
+    follower: FileFollower<Stamps>,
     /// True if the last read failed in a way that a change of rights can repair.
     is_unreadable: bool,
     /// The last content in which certificate and key matched.
@@ -58,7 +58,7 @@ impl Pair {
     fn new(files: &SiteFiles) -> Self {
         Self {
             file_state: FileState::new(&files.certificate),
-            follower: Follower::default(),
+            follower: FileFollower::default(),
             is_unreadable: false,
             usable: None,
         }

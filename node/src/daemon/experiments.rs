@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use tonic::Status;
 use weir_coord::zookeeper::RECORD_BYTES_MAX;
 use weir_language::{
-    experiment::{Documents, Standing, with_arms},
+    experiment::{Comparability, Documents, with_arms},
     splits,
 };
 use weir_model::{Policy, PolicyDocument, experiment::Record};
@@ -35,7 +35,8 @@ pub(super) fn with_running_arms(document: &str, records: &[Record]) -> String {
                 arm.edits.retain(|edit| edit.section.is_for_packets());
             }
         }
-        running.retain(|record| documents.standing(&record.experiment) == Standing::Comparable);
+        running
+            .retain(|record| documents.standing(&record.experiment) == Comparability::Comparable);
     }
     let stored = with_arms(base, &running).ok();
     stored

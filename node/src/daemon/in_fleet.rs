@@ -19,7 +19,7 @@ use weir_model::{
 use super::{End, Enforcement, deadline::TrialWatch, membership::RosterChange};
 use crate::{
     bans::Bans,
-    experiments::Follower,
+    experiments::ArmsFollower,
     fleet_traffic::FleetTraffic,
     home::SavedHome,
     judging::{Judging, PendingTallies},
@@ -66,7 +66,7 @@ pub(crate) struct FleetMode {
     pub(super) fleet: Fleet,
     pub(super) services: FleetServices,
     /// Keeps the arms in the limits equal to the fleet's experiments, whenever this node leads.
-    pub(super) experiments: Follower,
+    pub(super) experiments: ArmsFollower,
     pub(super) portions: Portions,
     /// The trial, by this host's own countdown.
     pub(super) trial_watch: TrialWatch,
@@ -100,7 +100,7 @@ impl FleetMode {
         let mode = Self {
             node,
             fleet,
-            experiments: Follower::new(&services.requests),
+            experiments: ArmsFollower::new(&services.requests),
             portions: Portions::new(services.requests.world().clone()),
             services,
             trial_watch: TrialWatch::new(enforcement.saved_fleet_trial()),
@@ -157,7 +157,7 @@ impl FleetMode {
                 self.services.home.confirm(id);
                 self.update_home(enforcement);
             }
-            Notice::Stranger => self.exclusion = Some(End::Stranger),
+            Notice::ForeignState => self.exclusion = Some(End::ForeignState),
             Notice::OldMembers { problem } => self.exclusion = Some(End::OldMembers(problem)),
             Notice::TrialAhead(trial) => self.announce_trial(trial, enforcement),
             Notice::Policy { version, document } => {

@@ -18,7 +18,7 @@ use std::{
 use tracing::{error, info, warn};
 use weir_loader::{DataplaneError, Edition, Listed};
 use weir_model::{Limit, LimitId, Policy, message::ListReport, prefix::Prefix};
-use weir_system::{durable, follow::Follower};
+use weir_system::{durable, follow::FileFollower};
 
 pub(super) use check::ListCheck;
 pub(crate) use file::read_list;
@@ -51,7 +51,7 @@ struct List {
     candidate: Option<Content>,
     /// True until the kernel has accepted the list's first content.
     is_first: bool,
-    follower: Follower,
+    follower: FileFollower,
     /// The time at which to read the file although it has not changed.
     due: Option<Instant>,
     /// The reason why the file's content is not in force; empty if it is.
@@ -157,7 +157,7 @@ impl Lists {
         CheckRequest {
             path: path.to_owned(),
             copy: self.copy_of(path),
-            follower: Follower::default(),
+            follower: FileFollower::default(),
             is_due: true,
             known: None,
         }
@@ -363,7 +363,7 @@ impl List {
             content,
             candidate: None,
             is_first: false,
-            follower: Follower::default(),
+            follower: FileFollower::default(),
             due: None,
             fault: String::new(),
             named: Instant::now(),

@@ -97,7 +97,7 @@ pub(crate) enum End {
     /// It was asked to stop.
     Stopped,
     /// Its saved state belongs to another fleet, and has to be set aside.
-    Stranger,
+    ForeignState,
     /// It has not joined, since daemons of too old a release run. The text names them.
     OldMembers(String),
 }

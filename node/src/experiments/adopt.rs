@@ -5,7 +5,7 @@ use weir_coord::zookeeper::PolicyError;
 use weir_experiment_host::commands::arm_to_adopt;
 use weir_language::{
     Scope,
-    experiment::{Documents, Standing},
+    experiment::{Comparability, Documents},
     splits,
 };
 use weir_model::{
@@ -49,7 +49,7 @@ pub(super) async fn adopt(
     let experiment = record.experiment.clone();
     let texts = in_background(move || -> Result<_, String> {
         let documents = Documents::new(&in_force.limits, &in_force.requests.text);
-        if has_other && documents.standing(&experiment) != Standing::Comparable {
+        if has_other && documents.standing(&experiment) != Comparability::Comparable {
             return Err(format!(
                 "another arm of {name} has been adopted; `weir rollback` takes it back"
             ));

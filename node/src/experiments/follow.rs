@@ -12,7 +12,7 @@ use weir_coord::zookeeper::{
     ZooKeeperHandle,
 };
 use weir_language::{
-    experiment::{Documents, Standing, with_arms},
+    experiment::{Comparability, Documents, with_arms},
     portion::unstamped,
     splits,
 };
@@ -35,14 +35,14 @@ const MAX_PAUSES: usize = 10;
 const AUTHOR: &str = "weir experiment";
 
 /// Starts the task anew whenever a record or a document has changed.
-pub(crate) struct Follower {
+pub(crate) struct ArmsFollower {
     records: RecordsWatch,
     requests: DocumentWatch,
     /// The version of the limits for which the task was started, and the task; `None` unless this node leads.
     task: Option<(PolicyVersion, JoinHandle<()>)>,
 }
 
-impl Follower {
+impl ArmsFollower {
     pub(crate) fn new(copy: &LocalCopy) -> Self {
         Self {
             records: copy.experiments(),
@@ -98,7 +98,7 @@ impl Follower {
 }
 
 /// The task has a handle, which would keep the node's session open.
-impl Drop for Follower {
+impl Drop for ArmsFollower {
     fn drop(&mut self) {
         self.stop();
     }
@@ -168,10 +168,10 @@ fn plan(
     let mut limits = splits::base(&in_force.limits).to_owned();
     for record in records.into_iter().filter(|one| one.phase.is_live()) {
         match documents.standing(&record.experiment) {
-            Standing::Adopted(arm) => ends.push((record, Phase::Adopted { arm })),
-            Standing::Superseded => ends.push((record, superseded)),
-            Standing::Comparable if !record.experiment.changes_packets() => {}
-            Standing::Comparable => {
+            Comparability::Adopted(arm) => ends.push((record, Phase::Adopted { arm })),
+            Comparability::Superseded => ends.push((record, superseded)),
+            Comparability::Comparable if !record.experiment.changes_packets() => {}
+            Comparability::Comparable => {
                 kept.push(record);
                 let fitted = with_arms(&limits, &kept)
                     .and_then(|text| check_growth(&in_force.limits, &text, slots).map(|()| text));

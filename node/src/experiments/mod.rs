@@ -7,5 +7,5 @@ mod records;
 mod service;
 mod start;
 
-pub(crate) use follow::Follower;
+pub(crate) use follow::ArmsFollower;
 pub use service::ExperimentsService;

@@ -10,7 +10,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tracing::error;
-use weir_coord::zookeeper::{KeySet, Revision, SavedTrial, StoredRequests, table::Snapshot};
+use weir_coord::zookeeper::{KeySet, SavedTrial, StoredRequests, ZnodeState, table::Snapshot};
 use weir_model::requests::{ApiKey, Override};
 use weir_system::durable;
 
@@ -39,7 +39,7 @@ struct Content<Document, Key, Row> {
     is_of_world: bool,
     keys: Vec<Key>,
     #[serde(default)]
-    keys_revision: Revision,
+    keys_revision: ZnodeState,
     #[serde(default = "Vec::new")]
     overrides: Vec<Row>,
     /// Identifies the table in ZooKeeper of which `overrides` is a copy.

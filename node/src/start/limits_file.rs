@@ -20,7 +20,7 @@ use weir_language::{Draft, FileKind, Problem, Scope, Severity};
 use weir_proto::admin::v1;
 use weir_system::{
     bounded,
-    follow::{Follower, Stamp, Wait},
+    follow::{FileFollower, Stamp, Wait},
     rejections::FileState,
 };
 
@@ -107,7 +107,7 @@ impl LimitsFile {
     }
 
     fn follow(&mut self, mut daemon: &UnixStream, reloads: &mpsc::Receiver<()>) {
-        let mut follower = Follower::default();
+        let mut follower = FileFollower::default();
         let mut was_unreadable = false;
         loop {
             let is_forced = match reloads.recv_timeout(POLL_INTERVAL) {
@@ -174,7 +174,7 @@ fn apply_each(
             .map(|text| Scope::OneHost.draft(text).outcome.lists)
             .unwrap_or_default();
         let stamps = || Vec::from_iter(lists.iter().map(|list| Stamp::of(&list.path)));
-        let mut follower = Follower::new(stamps());
+        let mut follower = FileFollower::new(stamps());
         let applied = apply(path, text.clone(), request_sender);
         state.record(&applied.as_ref().map_err(anyhow::Error::root_cause));
         match applied {

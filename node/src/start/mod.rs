@@ -259,7 +259,7 @@ async fn run(
     if let Some(traces) = traces {
         traces.stop().await;
     }
-    if ended == Ok(End::Stranger) {
+    if ended == Ok(End::ForeignState) {
         return Ok(Some(kernel));
     }
     if config.interfaces.is_empty() {
@@ -271,7 +271,7 @@ async fn run(
     }
     match ended? {
         End::OldMembers(problem) => Err(anyhow::Error::msg(problem)),
-        End::Stopped | End::Stranger => Ok(None),
+        End::Stopped | End::ForeignState => Ok(None),
     }
 }
 

@@ -181,7 +181,7 @@ impl TryFrom<v1::Promise> for message::Promise {
     }
 }
 
-impl TryFrom<v1::Register> for register::EnvelopeRecord {
+impl TryFrom<v1::Register> for register::Register {
     type Error = WireError;
 
     fn try_from(wire: v1::Register) -> Result<Self, WireError> {

@@ -126,8 +126,8 @@ impl From<message::Promise> for v1::Promise {
     }
 }
 
-impl From<register::EnvelopeRecord> for v1::Register {
-    fn from(record: register::EnvelopeRecord) -> Self {
+impl From<register::Register> for v1::Register {
+    fn from(record: register::Register) -> Self {
         let position = message::ProposalId {
             term: record.term,
             generation: record.generation,

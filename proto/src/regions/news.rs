@@ -41,7 +41,7 @@ pub fn places_to_wire(places: Places) -> Vec<u8> {
 ///
 /// # Errors
 ///
-/// If they have the wrong length, or one is beyond the wheel.
+/// If they have the wrong length, or one is beyond the last place.
 pub fn places_from_wire(field: &'static str, bytes: &[u8]) -> Result<Places, WireError> {
     let bits = bytes.try_into().ok().map(u128::from_be_bytes);
     bits.and_then(Places::from_bits).ok_or(WireError::Invalid {

@@ -23,7 +23,7 @@ pub(super) fn random_percents(members: &[usize], rng: &mut Rng) -> [u32; NAMES.l
     members
         .iter()
         .for_each(|&region| percents[region] = MIN_PERCENT);
-    while let rest @ 1.. = Places::WHEEL - percents.iter().sum::<u32>() {
+    while let rest @ 1.. = Places::COUNT - percents.iter().sum::<u32>() {
         percents[members[rng.index(members.len())]] += 1 + rng.below(rest.into()) as u32;
     }
     percents

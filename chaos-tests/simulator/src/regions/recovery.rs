@@ -170,7 +170,7 @@ impl Regions {
         let limit = customer.limit();
         let due = self.living().map(|region| {
             let places = self.state(region).portion().places;
-            let part = u64::from(places.deal(limit.larger.size(), customer.first_place()));
+            let part = u64::from(places.part_of(limit.larger.size(), customer.first_place()));
             match limit.larger {
                 // The last token may be incomplete.
                 Limit::Bucket { tokens, burst, .. } => {

@@ -248,7 +248,7 @@ impl RequestsOracle {
         });
         window.start = window.start.min(request.at);
         window.hits += request.kept();
-        if request.charge.undealt().limit == request.customer.limit().larger {
+        if request.charge.whole().limit == request.customer.limit().larger {
             window.with_larger.insert(region);
         }
         let since = self.larger.end();
@@ -368,7 +368,7 @@ impl RequestsOracle {
 
 /// Returns the tokens that some places get of a key's quota or burst.
 fn part_of(places: Places, customer: Customer, limit: Limit) -> f64 {
-    places.deal(limit.size(), customer.first_place()).into()
+    places.part_of(limit.size(), customer.first_place()).into()
 }
 
 /// Returns the number of times that a bucket can fill in a time.

@@ -116,7 +116,7 @@ impl Exchange {
         exchange
     }
 
-    /// Returns one of the keys. The dealing of each begins at another place.
+    /// Returns one of the keys. The tokens of each begin at another place.
     #[must_use]
     pub const fn key(number: u64) -> Key {
         Key([number, number << 12])
@@ -180,7 +180,7 @@ impl Exchange {
 
     /// Sends a region a request with these hits.
     pub fn request(&mut self, region: usize, hits: i64) {
-        let charge = self.dealt(region, hits);
+        let charge = self.apportioned(region, hits);
         let now = self.time(region);
         match self.sites[region].gates[0].charge(charge, now) {
             Decision::Now(outcome) => self.conclude(region, (charge, self.now), outcome, self.now),
@@ -193,7 +193,7 @@ impl Exchange {
 
     /// Counts further hits of an admitted request, also beyond the limit.
     pub fn charge_afterwards(&mut self, region: usize, hits: i64) {
-        let charge = self.dealt(region, hits);
+        let charge = self.apportioned(region, hits);
         self.input((region, 0), |engine, now| {
             engine.charge_afterwards(charge, now)
         });
@@ -212,7 +212,7 @@ impl Exchange {
 
     /// Returns the whole tokens that a region holds.
     pub fn tokens(&mut self, region: usize) -> u64 {
-        let part = self.dealt(region, 0).limit.capacity();
+        let part = self.apportioned(region, 0).limit.capacity();
         part.saturating_sub(self.read(region).before)
     }
 
@@ -295,13 +295,13 @@ impl Exchange {
         self.waiting.len()
     }
 
-    fn dealt(&self, region: usize, hits: i64) -> Charge {
+    fn apportioned(&self, region: usize, hits: i64) -> Charge {
         let portion = &self.sites[region].portion;
         Charge {
             hits,
             ..self.charge
         }
-        .dealt(Some(portion), self.time(region).unix)
+        .apportioned(Some(portion), self.time(region).unix)
         .in_family(self.family)
     }
 

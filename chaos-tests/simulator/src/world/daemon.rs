@@ -129,7 +129,7 @@ impl World {
         self.start_known_sources(host);
         let first = self.rng.up_to_ms(100);
         self.schedule(first, Event::Tick { host, epoch });
-        if !self.strangers.contains_key(&host) {
+        if !self.foreign_hosts.contains_key(&host) {
             self.send_request(host, Request::Register);
         }
     }

@@ -16,6 +16,7 @@ pub mod daemon;
 mod data_loss;
 pub mod floods;
 mod follower;
+mod foreign_hosts;
 pub mod gates;
 pub mod injection;
 pub mod keys;
@@ -27,7 +28,6 @@ mod recovery;
 pub(crate) mod region;
 pub mod scenario;
 pub mod sickness;
-mod strangers;
 
 use std::{
     cmp::Reverse,
@@ -44,9 +44,9 @@ use weir_model::{
 
 use self::{
     floods::Floods,
+    foreign_hosts::ForeignHost,
     gates::state::{GateEvent, Gates},
     region::Region,
-    strangers::Stranger,
 };
 use crate::{
     faults::{CHECKED_TICKS, Faults, RARITIES},
@@ -196,7 +196,7 @@ pub struct World {
     /// The zones of the hosts that have one, by index.
     pub zones: BTreeMap<usize, String>,
     /// The hosts whose state directories are those of another fleet.
-    pub(crate) strangers: BTreeMap<usize, Stranger>,
+    pub(crate) foreign_hosts: BTreeMap<usize, ForeignHost>,
     /// ZooKeeper servers.
     pub zookeeper: ZooKeeper,
     /// The latest copy of their data.
@@ -300,7 +300,7 @@ impl World {
             sickness_rng: Rng::new(settings.seed.rotate_left(32)),
             index_of_node,
             zones: BTreeMap::new(),
-            strangers: BTreeMap::new(),
+            foreign_hosts: BTreeMap::new(),
             zookeeper: ZooKeeper::new(),
             backup: None,
             lost_term: None,

@@ -26,7 +26,7 @@ pub(crate) struct Region {
     pub(crate) numbers: PolicyVersion,
     /// The limits of all regions together.
     pub(crate) whole: Policies,
-    /// Each host's copy of the portion, by which its gates deal.
+    /// Each host's copy of the portion, by which its gates apportion limits.
     pub(super) copies: Vec<Portion>,
     pub(crate) loans: PacketLoans,
     /// The numbers and the per cent of the fleet's last policy.

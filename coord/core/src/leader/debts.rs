@@ -276,7 +276,7 @@ impl Leader {
         };
         for (id, debt) in &mut self.debts.limits {
             if let Some(limit) = self.policies.active.limit(*id) {
-                let slot = self.book.limit_slot(*id);
+                let slot = self.ledger.limit_slot(*id);
                 // A member that returns has another meter.
                 debt.retain_nodes(|node| self.roster.members.contains_key(&node));
                 for (node, member) in &self.roster.members {
@@ -291,7 +291,7 @@ impl Leader {
                         })
                     });
                     if let (Some(counted), Some(slot)) = (counted, slot) {
-                        let envelope = self.book.holding(member.slot, slot).envelope;
+                        let envelope = self.ledger.holding(member.slot, slot).envelope;
                         debt.count(*node, counted, envelope, now);
                     }
                 }
@@ -299,7 +299,7 @@ impl Leader {
                 let due = debt.due(limit, self.timing.tick);
                 if due != debt.held_back && !self.rules.breaks(Mutation::DebtUnpaid) {
                     debt.held_back = due;
-                    self.book.mark_limit(*id);
+                    self.ledger.mark_limit(*id);
                 }
             }
         }

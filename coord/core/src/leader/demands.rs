@@ -15,8 +15,8 @@ use weir_model::{
 use super::state::{Leader, MAX_MEMBERS_PLANNED_AT_ONCE, PLANS_PER_TICK};
 use crate::{
     allocation::tolerance,
-    book::{LimitSlot, NodeSlot},
     demand::Meter,
+    ledger::{LimitSlot, NodeSlot},
 };
 
 /// The value for an unknown demand. No meter measures this much.
@@ -167,14 +167,14 @@ impl Leader {
         for rows in report.limits.chunks(BATCH_SIZE) {
             let mut indexes = [None; BATCH_SIZE];
             for (index, counted) in indexes.iter_mut().zip(rows) {
-                let slot = self.book.limit_slot_after(counted.limit, &mut after);
-                *index = slot.and_then(|slot| self.planner.cache.0.index_of(slot));
+                let slot = self.ledger.limit_slot_after(counted.limit, &mut after);
+                *index = slot.and_then(|slot| self.planner.cache.index_of(slot));
             }
             let known = indexes.iter().flatten();
-            fetch(known.map(|index| member.hint(self.planner.leased_limits.0[*index].slot)));
+            fetch(known.map(|index| member.hint(self.planner.leased_limits[*index].slot)));
             for (counted, index) in rows.iter().zip(indexes) {
                 if let Some(index) = index {
-                    let leased = self.planner.leased_limits.0[index];
+                    let leased = self.planner.leased_limits[index];
                     let Some(limit) = leased.limit(&self.policies.active, &self.hot) else {
                         continue;
                     };
@@ -187,10 +187,10 @@ impl Leader {
                     count.observe(previous_report, report, counted, limit);
                     let demand = count.meter.rates().demand;
                     has_changed |= demand.0.abs_diff(before.0) > tolerance(limit);
-                    self.planner.demands.0.queue(slot, member.slot, demand);
+                    self.planner.demands.queue(slot, member.slot, demand);
                     if limit.prefers_known {
                         let usual = counted.usual.saturating_mul(1 << limit.scale.fraction_bits);
-                        let usual_rates = &mut self.planner.usual_rates.0;
+                        let usual_rates = &mut *self.planner.usual_rates;
                         usual_rates.queue(slot, member.slot, UnitsPerSecond(usual));
                     }
                 } else if let Some(limit) = self.policies.active.limit(counted.limit) {

@@ -62,7 +62,7 @@ impl Leader {
                 let answer = acknowledged.zip(since);
                 answer.is_some_and(|((generation, _), since)| generation >= since)
             });
-            let has_given_up = has_answered && self.book.has_given_up(*node);
+            let has_given_up = has_answered && self.ledger.has_given_up(*node);
             let skips = self.rules.breaks(Mutation::RemoveUnacknowledged);
             // A write without an answer was applied, so the member acknowledges nothing more.
             let was_written = removal.incarnation.is_some() && removal.is_unlisted;
@@ -92,9 +92,9 @@ impl Leader {
             }
             StoreOutcome::Committed => {
                 let removal = self.roster.removals.remove(&node);
-                self.book.forget_floors(node);
+                self.ledger.forget_floors(node);
                 self.roster.members.remove(&node);
-                self.planner.cache.0.is_outdated = true;
+                self.planner.cache.is_outdated = true;
                 let incarnation = removal.and_then(|removal| removal.incarnation);
                 let removed = RemovedMember {
                     incarnation: incarnation.unwrap_or(Incarnation(0)),

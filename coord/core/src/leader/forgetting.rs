@@ -14,7 +14,7 @@ use core::time::Duration;
 
 use weir_model::{Nanos, NodeId};
 
-use super::{member::Member, state::Leader};
+use super::{member::MemberState, state::Leader};
 use crate::{partitions::StrictSince, rules::Mutation, timing::lease_expiry_wait_for};
 
 /// The rest of a lease is recorded at least this many times while a member is away.
@@ -74,7 +74,7 @@ impl Leader {
         let being_written = admission.and_then(|admission| admission.record.membership_lease);
         let bounds = [wanted, member.record.membership_lease, being_written];
         let lease = bounds.into_iter().flatten().min();
-        member.membership_end = member.membership_end.max(Member::end_of(lease, from));
+        member.membership_end = member.membership_end.max(MemberState::end_of(lease, from));
         lease
     }
 
@@ -105,7 +105,7 @@ impl Leader {
     }
 
     /// Returns the lease that the roster should record for a member.
-    fn due_membership(&self, member: &Member, now: Nanos) -> Option<Duration> {
+    fn due_membership(&self, member: &MemberState, now: Nanos) -> Option<Duration> {
         let wanted = self.forget_after()?;
         let recorded = member.record.membership_lease;
         let Some(recorded) = recorded.filter(|recorded| *recorded <= wanted) else {
@@ -125,7 +125,7 @@ impl Leader {
 
     /// Returns the rest of a lease if that is worth a write, otherwise the recorded value. The intervals double,
     /// so a term of any length loses at most half of its time.
-    fn rest_to_record(&self, member: &Member, recorded: Duration, now: Nanos) -> Duration {
+    fn rest_to_record(&self, member: &MemberState, recorded: Duration, now: Nanos) -> Duration {
         // A member that returns gets this lease until the roster has a longer one.
         let rest = (member.membership_end - now).max(self.timing.lease);
         let longest_step = self.forget_after().unwrap_or_default() / RECORDS_PER_ABSENCE;
@@ -137,14 +137,14 @@ impl Leader {
         }
     }
 
-    fn is_silent(&self, member: &Member, now: Nanos) -> bool {
+    fn is_silent(&self, member: &MemberState, now: Nanos) -> bool {
         let last = member.last_report;
         last.is_none_or(|last| now - last.at > self.timing.max_report_age())
     }
 
     /// Returns true if a member can be removed without its acknowledgement.
     pub(super) fn is_forgettable(&self, node: NodeId, now: Nanos) -> bool {
-        let has_ended = |member: &Member| {
+        let has_ended = |member: &MemberState| {
             now >= member.membership_end || self.rules.breaks(Mutation::ForgetBeforeWait)
         };
         let member = self.roster.members.get(&node).filter(|one| has_ended(one));
@@ -153,7 +153,7 @@ impl Leader {
     }
 
     /// Returns the future of a member; `None` if it reports, or if the fleet forgets nobody.
-    pub(super) fn absence(&self, member: &Member, now: Nanos) -> Option<Absence> {
+    pub(super) fn absence(&self, member: &MemberState, now: Nanos) -> Option<Absence> {
         self.forget_after()
             .filter(|_| self.is_silent(member, now))?;
         let node = member.record.node;
@@ -173,7 +173,7 @@ impl Leader {
     }
 }
 
-impl Member {
+impl MemberState {
     /// Counts the recorded lease from now on.
     pub(crate) fn begin_membership(&mut self, now: Nanos) {
         self.heard_at = now;

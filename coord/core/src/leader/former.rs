@@ -13,7 +13,7 @@ const MAX_FORMER_LIMITS: usize = 64;
 impl Leader {
     /// Notes whether a new policy or an earlier leader has left too many former limits.
     pub(super) fn count_former_limits(&mut self) {
-        self.policies.has_many_former = self.book.former_limits().count() > MAX_FORMER_LIMITS;
+        self.policies.has_many_former = self.ledger.former_limits().count() > MAX_FORMER_LIMITS;
     }
 
     /// Takes the next step to remove them. By rule 11, *cut*, no member returns to a policy that has them.
@@ -26,7 +26,7 @@ impl Leader {
         if !is_due {
             return;
         }
-        let former: Vec<_> = self.book.former_limits().collect();
+        let former: Vec<_> = self.ledger.former_limits().collect();
         let without_former = |record: &MemberRecord| {
             let mut next = record.clone();
             next.floors
@@ -45,7 +45,7 @@ impl Leader {
         }
         former
             .into_iter()
-            .for_each(|limit| self.book.forget_limit(limit));
+            .for_each(|limit| self.ledger.forget_limit(limit));
         // Only a whole register removes entries from a voter's.
         self.voters.drop_bases(self.proposals.latest);
         self.policies.has_many_former = false;

@@ -13,7 +13,7 @@ use weir_model::{
 };
 
 use super::{
-    member::Member,
+    member::MemberState,
     state::{Leader, StepDown},
 };
 use crate::{partitions::HostFacts, rules::Mutation};
@@ -218,15 +218,15 @@ impl Leader {
     /// host may have a better link to them.
     pub(super) fn compare_members(&mut self, now: Nanos) {
         if self.attentive_for(now).is_zero() {
-            self.comparison.0.paused_at = now;
+            self.comparison.paused_at = now;
         }
-        let before = core::mem::replace(&mut self.comparison.0.at, now);
+        let before = core::mem::replace(&mut self.comparison.at, now);
         let is_excused = self.period.is_long() || now - before > self.timing.tick + MAX_TICK_DELAY;
         let (lease, within) = (self.timing.lease, self.timing.lease * LATE_FOR_LEASES);
         let (mut others, mut punctual, mut lossy) = (0, 0, 0);
         let mut clocks = Vec::new();
         for (node, member) in &mut self.roster.members {
-            let condition = &mut member.condition.0;
+            let condition = &mut *member.condition;
             condition.check_response(is_excused, now);
             let late = condition.judge(within, now);
             if member.last_report.is_none_or(|last| now - last.at > lease) {
@@ -239,9 +239,9 @@ impl Leader {
                 lossy += usize::from(condition.is_often_late);
             }
         }
-        self.comparison.0.median_ms = median_ms(&mut clocks)
+        self.comparison.median_ms = median_ms(&mut clocks)
             .filter(|_| clocks.len() > 2 || !self.rules.breaks(Mutation::TwoClocksIgnored));
-        self.comparison.0.is_own_link_sound = punctual > 0 && 2 * punctual >= others;
+        self.comparison.is_own_link_sound = punctual > 0 && 2 * punctual >= others;
         if lossy > 1 && 2 * lossy > others {
             self.step_down(StepDown::Isolated);
         }
@@ -249,7 +249,7 @@ impl Leader {
 
     /// Returns the time for which this leader has handled messages as they arrived.
     pub(super) fn attentive_for(&self, now: Nanos) -> Duration {
-        let Comparison { at, paused_at, .. } = self.comparison.0;
+        let Comparison { at, paused_at, .. } = *self.comparison;
         match self.period.is_long() || now - at > self.timing.tick + MAX_TICK_JITTER {
             true => Duration::ZERO,
             false => now - paused_at,
@@ -259,27 +259,26 @@ impl Leader {
     /// Records that a member has responded to a proposal.
     pub(super) fn record_response(&mut self, node: NodeId, now: Nanos) {
         if let Some(member) = self.roster.members.get_mut(&node) {
-            member.condition.0.record_response(now);
+            member.condition.record_response(now);
         }
     }
 
     /// Returns the median of the wall clocks at the zero of a member's boot clock.
-    pub(super) fn median_for(&self, member: &Member) -> Option<i64> {
+    pub(super) fn median_for(&self, member: &MemberState) -> Option<i64> {
         Some(
             self.comparison
-                .0
                 .median_ms?
-                .saturating_add(member.condition.0.lag_ms()?),
+                .saturating_add(member.condition.lag_ms()?),
         )
     }
 
-    pub(super) fn health_of(&self, member: &Member, now: Nanos) -> MemberHealth {
-        let condition = &member.condition.0;
+    pub(super) fn health_of(&self, member: &MemberState, now: Nanos) -> MemberHealth {
+        let condition = &*member.condition;
         let silence = now - member.heard_at;
         let is_silent = silence > self.timing.lease;
         let clocks = condition
             .wall_clock_ms()
-            .zip(self.comparison.0.median_ms)
+            .zip(self.comparison.median_ms)
             .filter(|_| !is_silent && self.roster.members.len() >= MIN_COMPARED_CLOCKS);
         let clock_offset_ms = clocks.map(|(own, median)| own.saturating_sub(median));
         MemberHealth {
@@ -288,7 +287,7 @@ impl Leader {
             is_stopping: member.last_report.is_some_and(|last| last.is_stopping),
             is_deaf: !is_silent && condition.wait(now) > self.timing.lease + silence,
             verdict: HostVerdict {
-                is_lossy: self.comparison.0.is_own_link_sound
+                is_lossy: self.comparison.is_own_link_sound
                     && condition.is_often_late
                     && member.record.node != self.node,
                 has_wrong_clock: clock_offset_ms.is_some_and(is_wrong),
@@ -298,7 +297,7 @@ impl Leader {
     }
 
     /// Returns the facts that decide about the partitions of a member's gates.
-    pub(super) fn facts_of(&self, member: &Member, now: Nanos) -> HostFacts {
+    pub(super) fn facts_of(&self, member: &MemberState, now: Nanos) -> HostFacts {
         HostFacts {
             is_drained: member.record.is_drained,
             zone: self.roster.zones.get(&member.record.node).copied(),
@@ -307,10 +306,9 @@ impl Leader {
         }
     }
 
-    fn late_responses(&self, member: &Member, now: Nanos) -> usize {
+    fn late_responses(&self, member: &MemberState, now: Nanos) -> usize {
         member
             .condition
-            .0
             .late_responses(self.timing.lease * LATE_FOR_LEASES, now)
     }
 }

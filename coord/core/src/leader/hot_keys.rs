@@ -39,8 +39,8 @@ use weir_model::{
 use super::state::{Leader, coordinated};
 use crate::{
     allocation::AllocationInput,
-    book::{LimitSlot, LimitTotals},
     key_demands::{KeyDemand, KeyDemands},
+    ledger::{LimitSlot, LimitTotals},
     rules::Mutation,
 };
 
@@ -209,7 +209,7 @@ impl Leader {
     /// Marks all hot keys for a new plan, since their estimated demands may have changed.
     fn mark_hot_keys(&mut self) {
         for id in self.hot.pages.keys() {
-            self.book.mark_limit(*id);
+            self.ledger.mark_limit(*id);
         }
     }
 
@@ -241,7 +241,7 @@ impl Leader {
                 continue;
             };
             let hot = HotKey::new(limit, key);
-            let is_adopted = is_learning && self.book.total(hot.id) != Amount::ZERO;
+            let is_adopted = is_learning && self.ledger.total(hot.id) != Amount::ZERO;
             let is_taken = self.hot.pages.contains_key(&hot.id);
             if !is_taken && (is_adopted || is_over(limit, offered, 1)) {
                 candidates.push((is_adopted, offered, hot));
@@ -271,7 +271,7 @@ impl Leader {
             // Demoted keys can be withdrawn only when the set is complete, so they are planned
             // again now, even if a proposal before this tick already named the set.
             for id in self.hot.retired.keys() {
-                self.book.mark_limit(*id);
+                self.ledger.mark_limit(*id);
             }
         }
         self.forget_spent();
@@ -288,8 +288,8 @@ impl Leader {
     /// Returns the keys that are not hot but may still be leased; `None` for a key that only an
     /// earlier leader could name.
     fn expiring_keys(&self) -> Vec<Option<HotKey>> {
-        let cold = |id: &LimitId| !self.hot.pages.contains_key(id) && self.book.is_leased(*id);
-        let cold = self.book.keys().filter(cold);
+        let cold = |id: &LimitId| !self.hot.pages.contains_key(id) && self.ledger.is_leased(*id);
+        let cold = self.ledger.keys().filter(cold);
         cold.map(|id| *self.hot.retired.get(&id)?).collect()
     }
 
@@ -309,7 +309,7 @@ impl Leader {
         let Some((limit, aim)) = self.page_of(&key) else {
             return;
         };
-        self.book.begin_limit(limit.id, limit.scale, limit.budget);
+        self.ledger.begin_limit(limit.id, limit.scale, limit.budget);
         let page = Page {
             key,
             limit,
@@ -335,7 +335,7 @@ impl Leader {
         let members = self.roster.members.values();
         let missing: Amount = members
             .map(|member| {
-                let booked = self.book.holding(member.slot, slot).envelope;
+                let booked = self.ledger.holding(member.slot, slot).envelope;
                 limit.floor.saturating_sub(booked)
             })
             .sum();
@@ -358,12 +358,12 @@ impl Leader {
     fn retire_unknown(&mut self) {
         let is_known =
             |id: &LimitId| self.hot.pages.contains_key(id) || self.hot.retired.contains_key(id);
-        let unknown: Vec<LimitId> = self.book.keys().filter(|id| !is_known(id)).collect();
+        let unknown: Vec<LimitId> = self.ledger.keys().filter(|id| !is_known(id)).collect();
         for id in unknown {
-            if let Some(scale) = self.book.scale(id) {
+            if let Some(scale) = self.ledger.scale(id) {
                 // The whole amount must be given back; it does not exceed any budget.
-                let held = self.book.total(id);
-                self.book.begin_limit(id, scale, held);
+                let held = self.ledger.total(id);
+                self.ledger.begin_limit(id, scale, held);
                 self.retire(id, None);
             }
         }
@@ -374,12 +374,12 @@ impl Leader {
         let spent: Vec<LimitId> = self
             .hot
             .retired()
-            .filter(|id| self.book.is_spent(*id, base))
+            .filter(|id| self.ledger.is_spent(*id, base))
             .collect();
         for id in spent {
             self.hot.retired.remove(&id);
             self.hot.has_changed = true;
-            self.book.forget_limit(id);
+            self.ledger.forget_limit(id);
         }
     }
 
@@ -402,7 +402,7 @@ impl Leader {
         let is_learning = !self.hot.is_complete(now);
         for (id, page) in &mut self.hot.pages {
             // Counters are exact; until there are any, samples are used.
-            let slot = self.book.limit_slot(*id);
+            let slot = self.ledger.limit_slot(*id);
             let recent = self.roster.members.values().filter(|member| {
                 let last = member.last_report;
                 last.is_some_and(|last| now - last.at <= self.timing.max_report_age())
@@ -433,10 +433,10 @@ impl Leader {
     fn retire(&mut self, id: LimitId, key: Option<HotKey>) {
         self.hot.has_changed = true;
         if self.rules.breaks(Mutation::HotPageForgotten) {
-            self.book.forget_limit(id);
+            self.ledger.forget_limit(id);
         } else {
             self.hot.retired.insert(id, key);
-            self.book.mark_limit(id);
+            self.ledger.mark_limit(id);
         }
     }
 
@@ -454,7 +454,7 @@ impl Leader {
                 .map_or((page.limit.scale, page.limit.budget), |(limit, _)| {
                     (limit.scale, limit.budget)
                 });
-            self.book.begin_limit(id, scale, budget);
+            self.ledger.begin_limit(id, scale, budget);
             if let Some((limit, aim)) = known {
                 let page = Page { limit, aim, ..page };
                 self.hot.pages.insert(id, page);
@@ -464,9 +464,9 @@ impl Leader {
         }
         let retired: Vec<LimitId> = self.hot.retired().collect();
         for id in retired {
-            if let Some(scale) = self.book.scale(id) {
-                let held = self.book.total(id);
-                self.book.begin_limit(id, scale, held);
+            if let Some(scale) = self.ledger.scale(id) {
+                let held = self.ledger.total(id);
+                self.ledger.begin_limit(id, scale, held);
             }
         }
     }

@@ -10,8 +10,8 @@ use weir_model::{
 
 use super::{health::Condition, rows::LatestRows};
 use crate::{
-    book::{LimitSlot, NodeSlot},
     demand::Meter,
+    ledger::{LimitSlot, NodeSlot},
     record::MemberRecord,
     slots::Cached,
     timing::Timing,
@@ -19,7 +19,7 @@ use crate::{
 
 /// The state of one member.
 #[derive(Clone, Debug, Hash)]
-pub(crate) struct Member {
+pub(crate) struct MemberState {
     /// The index of its account in the ledger.
     pub(crate) slot: NodeSlot,
     /// Its roster record, with floors ordered by limit.
@@ -151,7 +151,7 @@ impl LastReport {
     }
 }
 
-impl Member {
+impl MemberState {
     pub(crate) fn new(mut record: MemberRecord, slot: NodeSlot) -> Self {
         record.floors.sort_unstable_by_key(|floor| floor.limit);
         Self {
@@ -161,7 +161,7 @@ impl Member {
             last_report: None,
             lists: Vec::new(),
             has_open_interface: false,
-            condition: Cached(Condition::default()),
+            condition: Cached::new(Condition::default()),
             acknowledged: None,
             committed: Generation(0),
             may_stop: false,
@@ -172,9 +172,9 @@ impl Member {
             unanswered_since: None,
             counts: Vec::new(),
             other_counts: BTreeMap::new(),
-            rows: Cached(None),
-            has_floors: Cached(None),
-            needs_review: Cached(true),
+            rows: Cached::new(None),
+            has_floors: Cached::new(None),
+            needs_review: Cached::new(true),
         }
     }
 
@@ -219,7 +219,7 @@ impl Member {
     /// Returns true if a report is of another machine with this identity, while the earlier one may hold grants. Both
     /// would spend one share.
     pub(crate) fn is_held_elsewhere(&self, report: &Report, timing: Timing, now: Nanos) -> bool {
-        let (known, reported) = (self.condition.0.health.machine, report.health.machine);
+        let (known, reported) = (self.condition.health.machine, report.health.machine);
         known != reported
             && known != 0
             && reported != 0
@@ -234,7 +234,7 @@ impl Member {
         self.may_stop = false;
         self.anchor = None;
         self.unanswered_since = None;
-        self.condition.0 = Condition::default();
+        *self.condition = Condition::default();
     }
 }
 

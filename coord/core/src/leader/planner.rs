@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     allocation::{AllocationInput, step, targets},
-    book::{Change, Entry, Holding, LimitSlot, NodeSlot},
+    ledger::{Change, Entry, Holding, LimitSlot, NodeSlot},
     rules::Mutation,
     slots::Cached,
 };
@@ -190,20 +190,20 @@ impl Leader {
     /// Finds the limits of a new policy in the ledger.
     pub(super) fn index_policy(&mut self) {
         self.index_leased_limits();
-        self.planner.cache.0.is_outdated = true;
+        self.planner.cache.is_outdated = true;
         for member in self.roster.members.values_mut() {
             let policy = &self.policies.active;
             member
                 .other_counts
                 .retain(|limit, _| policy.limit(*limit).is_some());
-            member.has_floors.0 = None;
-            member.needs_review.0 = true;
+            *member.has_floors = None;
+            *member.needs_review = true;
         }
     }
 
     /// Finds a changed set of limits or hot keys in the ledger.
     pub(super) fn index_leased_limits(&mut self) {
-        let before = core::mem::take(&mut self.planner.leased_limits.0);
+        let before = core::mem::take(&mut *self.planner.leased_limits);
         let named = self.policies.active.limits.iter().enumerate();
         let named = named.filter(|(_, limit)| limit.is_leased());
         let named = named.map(|(number, limit)| (limit.id, Kind::Named(number)));
@@ -213,7 +213,7 @@ impl Leader {
         let mut leased_limits: Vec<LeasedLimit> = with_rows
             .chain(retired)
             .filter_map(|((id, kind), row)| {
-                let slot = self.book.limit_slot(id)?;
+                let slot = self.ledger.limit_slot(id)?;
                 Some(LeasedLimit {
                     slot,
                     id,
@@ -226,7 +226,7 @@ impl Leader {
         let end = leased_limits
             .last()
             .map_or(0, |leased| leased.slot.index() + 1);
-        let plan_cache = &mut self.planner.cache.0;
+        let plan_cache = &mut *self.planner.cache;
         plan_cache.indexes = alloc::vec![None; end];
         for (index, leased) in leased_limits.iter().enumerate() {
             plan_cache.indexes[leased.slot.index()] = Some(index);
@@ -236,52 +236,52 @@ impl Leader {
                 .index_of(leased.slot)
                 .map(|index| leased_limits[index].id);
             if now != Some(leased.id) {
-                self.planner.demands.0.forget_limit(leased.slot);
-                self.planner.usual_rates.0.forget_limit(leased.slot);
+                self.planner.demands.forget_limit(leased.slot);
+                self.planner.usual_rates.forget_limit(leased.slot);
                 for member in self.roster.members.values_mut() {
                     member.forget_count(leased.slot);
                 }
             }
         }
-        self.planner.leased_limits.0 = leased_limits;
+        *self.planner.leased_limits = leased_limits;
         for member in self.roster.members.values_mut() {
-            member.rows.0 = None;
+            *member.rows = None;
         }
     }
 
     pub(super) fn plan(&mut self, now: Nanos) -> Plan {
         let participants = self.participants(now);
-        self.planner.demands.0.settle();
-        self.planner.usual_rates.0.settle();
+        self.planner.demands.settle();
+        self.planner.usual_rates.settle();
         self.take_turns(&participants, now);
         // A joining node changes the amounts and the reserved floors of the others.
         let is_joining = !self.roster.admissions.is_empty();
-        let is_outdated = self.planner.cache.0.is_outdated
+        let is_outdated = self.planner.cache.is_outdated
             || is_joining
-            || self.planner.cache.0.participants != participants;
+            || self.planner.cache.participants != participants;
         let part = |participant: &Participant| Part {
             node: participant.node,
             slot: participant.slot,
         };
         let mut plan = Plan {
             parts: participants.iter().map(part).collect(),
-            changes: core::mem::take(&mut self.planner.cache.0.spare),
+            changes: core::mem::take(&mut self.planner.cache.spare),
         };
-        let all = 0..self.planner.leased_limits.0.len();
+        let all = 0..self.planner.leased_limits.len();
         let due: Vec<usize> = if is_outdated {
             all.collect()
         } else {
-            let due = all.filter(|index| self.is_due(self.planner.leased_limits.0[*index]));
+            let due = all.filter(|index| self.is_due(self.planner.leased_limits[*index]));
             let due = due.collect();
             let max_pairs = self.max_planned_pairs();
-            let plan_cache = &mut self.planner.cache.0;
+            let plan_cache = &mut *self.planner.cache;
             plan_cache.select_due(due, participants.len(), max_pairs)
         };
         for index in due {
-            let leased = self.planner.leased_limits.0[index];
-            self.book.take_limit_flag(leased.slot);
-            self.planner.demands.0.take_changed(leased.slot);
-            self.planner.usual_rates.0.take_changed(leased.slot);
+            let leased = self.planner.leased_limits[index];
+            self.ledger.take_limit_flag(leased.slot);
+            self.planner.demands.take_changed(leased.slot);
+            self.planner.usual_rates.take_changed(leased.slot);
             match leased.limit(&self.policies.active, &self.hot) {
                 Some(limit) => self.plan_limit(leased, limit, &participants, &mut plan),
                 None if self.hot.is_complete(now) => {
@@ -290,41 +290,40 @@ impl Leader {
                 None => {}
             }
         }
-        self.planner.cache.0.participants = participants;
-        self.planner.cache.0.is_outdated = is_joining;
+        self.planner.cache.participants = participants;
+        self.planner.cache.is_outdated = is_joining;
         plan
     }
 
     /// Returns true if any input of the limit's plan has changed.
     fn is_due(&self, leased: LeasedLimit) -> bool {
-        self.planner.demands.0.has_changed(leased.slot)
-            || self.planner.usual_rates.0.has_changed(leased.slot)
-            || self.book.has_limit_flag(leased.slot)
+        self.planner.demands.has_changed(leased.slot)
+            || self.planner.usual_rates.has_changed(leased.slot)
+            || self.ledger.has_limit_flag(leased.slot)
     }
 
     /// Returns true if a tick has no time to plan all limits.
     pub(super) fn is_planned_in_parts(&self) -> bool {
         self.planner
             .leased_limits
-            .0
             .len()
             .saturating_mul(self.roster.members.len())
-            > self.planner.cache.0.max_pairs
+            > self.planner.cache.max_pairs
     }
 
     /// Returns the maximum number of pairs in one plan, which grows with the period.
     fn max_planned_pairs(&self) -> usize {
         let ticks = usize::try_from(self.period.ticks).unwrap_or(usize::MAX);
-        self.planner.cache.0.max_pairs.saturating_mul(ticks)
+        self.planner.cache.max_pairs.saturating_mul(ticks)
     }
 
     pub(super) fn participants(&mut self, now: Nanos) -> Vec<Participant> {
         let policy = &self.policies.active;
         for member in self.roster.members.values_mut() {
-            if member.has_floors.0.is_none() {
+            if member.has_floors.is_none() {
                 let mut shared = coordinated(policy);
                 let has_floors = shared.all(|limit| limit.floor.fits(member.floor(limit)));
-                member.has_floors.0 = Some(has_floors);
+                *member.has_floors = Some(has_floors);
             }
         }
         self.participating(now)
@@ -339,7 +338,7 @@ impl Leader {
                 } else {
                     Role::Shares
                 },
-                has_floors: member.has_floors.0 == Some(true)
+                has_floors: *member.has_floors == Some(true)
                     && !self.roster.admissions.contains_key(&node)
                     || self.rules.breaks(Mutation::FloorBeforeRoster),
             })
@@ -356,14 +355,14 @@ impl Leader {
     ) {
         let is_hot = matches!(leased.kind, Kind::Hot);
         let shares = |participant: &&Participant| participant.role == Role::Shares;
-        let mut holdings = Cow::Borrowed(self.book.holdings(leased.slot));
-        let mut totals = self.book.totals(leased.slot);
+        let mut holdings = Cow::Borrowed(self.ledger.holdings(leased.slot));
+        let mut totals = self.ledger.totals(leased.slot);
         if is_hot {
             totals = self.with_floors(leased.slot, limit, totals);
             assume_floors(limit, participants, holdings.to_mut());
         }
-        let demands = self.planner.demands.0.of_limit(leased.slot);
-        let usual_rates = self.planner.usual_rates.0.of_limit(leased.slot);
+        let demands = self.planner.demands.of_limit(leased.slot);
+        let usual_rates = self.planner.usual_rates.of_limit(leased.slot);
         let ignores_usual = self.rules.breaks(Mutation::IgnoredUsual);
         let turns = self.turns.get(&leased.id);
         let inputs = participants.iter().filter(shares).map(|participant| {
@@ -416,7 +415,7 @@ impl Leader {
                     )
                 };
                 (
-                    self.book.holding(participant.slot, leased.slot).latest,
+                    self.ledger.holding(participant.slot, leased.slot).latest,
                     entry,
                 )
             };
@@ -435,14 +434,14 @@ impl Leader {
     fn total_after_absent_leases(&self, limit: &Limit, inputs: &[AllocationInput<'_>]) -> Amount {
         let holdings = inputs.iter().map(|input| input.holding);
         let above_floors = holdings.map(|holding| holding.envelope.saturating_sub(holding.floor));
-        let lasting = [self.book.total_floors(limit.id), self.lent(limit.id)];
+        let lasting = [self.ledger.total_floors(limit.id), self.lent(limit.id)];
         above_floors.chain(lasting).sum()
     }
 
     /// Adds the withdrawal of all grants of a demoted key to the plan.
     fn plan_nothing(&self, leased: LeasedLimit, participants: &[Participant], plan: &mut Plan) {
         for (part, participant) in participants.iter().enumerate() {
-            if self.book.holding(participant.slot, leased.slot).latest != Entry::default() {
+            if self.ledger.holding(participant.slot, leased.slot).latest != Entry::default() {
                 let change = Change {
                     limit: leased.slot,
                     entry: Entry::default(),
@@ -480,7 +479,7 @@ impl Leader {
             .iter()
             .filter(|(_, admission)| admission.stage == AdmissionStage::Waiting);
         waiting.fold(budget, |budget, (node, admission)| {
-            let held = self.book.envelope(*node, limit.id);
+            let held = self.ledger.envelope(*node, limit.id);
             budget.saturating_sub(admission.record.floor(limit).saturating_sub(held))
         })
     }

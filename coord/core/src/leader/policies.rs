@@ -306,7 +306,7 @@ impl Leader {
         let members = self.roster.members.len();
         if self.policies.sized_for != members && self.policies.size_bursts(members) {
             for limit in coordinated(&self.policies.active) {
-                self.book.begin_limit(limit.id, limit.scale, limit.budget);
+                self.ledger.begin_limit(limit.id, limit.scale, limit.budget);
             }
         }
     }
@@ -315,14 +315,14 @@ impl Leader {
     fn convert_demands(&mut self, next: &Policy) {
         for limit in coordinated(next) {
             let known = self
-                .book
+                .ledger
                 .limit_slot(limit.id)
-                .zip(self.book.scale(limit.id));
+                .zip(self.ledger.scale(limit.id));
             let Some((slot, scale)) = known.filter(|(_, scale)| *scale != limit.scale) else {
                 continue;
             };
-            self.planner.demands.0.rescale(slot, scale, limit.scale);
-            self.planner.usual_rates.0.rescale(slot, scale, limit.scale);
+            self.planner.demands.rescale(slot, scale, limit.scale);
+            self.planner.usual_rates.rescale(slot, scale, limit.scale);
             for member in self.roster.members.values_mut() {
                 member.count_mut(slot).meter.rescale(scale, limit.scale);
             }
@@ -421,14 +421,14 @@ impl Leader {
         }
         // On each node, a limit with changed units has only the rest of its lease.
         self.proposals.renewal_forced = true;
-        if self.book.set_limits(coordinated(&self.policies.active)) {
+        if self.ledger.set_limits(coordinated(&self.policies.active)) {
             self.voters.drop_bases(self.proposals.latest);
         }
         self.count_former_limits();
         self.apply_policy_to_hot_keys();
         self.debts.follow(coordinated(&self.policies.active));
         if self.rules.breaks(Mutation::CutUnacknowledged) {
-            self.book.lower_floors(coordinated(&self.policies.active));
+            self.ledger.lower_floors(coordinated(&self.policies.active));
         }
         if self.roster.count_with_candidates() > self.max_members() {
             // Waiting nodes were accepted under another policy's `max_members`; they ask again.
@@ -475,7 +475,7 @@ impl Leader {
     /// Returns true if no node exceeds the budget of a limit, as long as a majority of voters
     /// stores the policy: it is committed, all members use it, and the sum in the ledger fits.
     pub fn is_acknowledged(&self, limit: LimitId) -> bool {
-        self.is_policy_acknowledged() && !self.book.is_over_budget(limit)
+        self.is_policy_acknowledged() && !self.ledger.is_over_budget(limit)
     }
 
     /// Returns true if the active policy is committed, and all members use it.

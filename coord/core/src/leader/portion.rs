@@ -61,7 +61,7 @@ impl Leader {
     /// Returns true if a node may hold a part of a limit that only earlier policies have. The ledger does not record
     /// whether that was worldwide.
     fn holds_former_limit(&self, node: NodeId) -> bool {
-        let mut former = self.book.former_limits();
-        former.any(|limit| self.book.envelope(node, limit) != Amount::ZERO)
+        let mut former = self.ledger.former_limits();
+        former.any(|limit| self.ledger.envelope(node, limit) != Amount::ZERO)
     }
 }

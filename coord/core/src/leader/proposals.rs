@@ -19,7 +19,7 @@ use super::{
     state::{Command, Leader},
 };
 use crate::{
-    book::Change,
+    ledger::Change,
     record::{LimitEnvelope, NodeEnvelope},
     rules::Mutation,
     slots::Cached,
@@ -52,7 +52,7 @@ impl Proposals {
             committed: Generation(0),
             productive_at: now,
             renewal_forced: true,
-            awaited: Cached(None),
+            awaited: Cached::new(None),
         }
     }
 }
@@ -75,12 +75,12 @@ impl Leader {
         for planned in plan.changes.chunks(BATCH_SIZE) {
             let pairs = planned.iter().map(|PlannedChange { part, change }| {
                 let node = plan.parts[*part].slot;
-                self.book.hint(node, change.limit)
+                self.ledger.hint(node, change.limit)
             });
             fetch(pairs);
             for PlannedChange { part, change } in planned {
                 let node = plan.parts[*part].slot;
-                self.book.begin_proposal(node, change.limit, change.entry);
+                self.ledger.begin_proposal(node, change.limit, change.entry);
                 changes[*part].push(*change);
             }
         }
@@ -88,25 +88,25 @@ impl Leader {
             if let Some(member) = self.roster.members.get_mut(&part.node) {
                 member.planned = self.proposals.latest;
                 member.unanswered_since.get_or_insert(now);
-                member.condition.0.record_proposal(now);
-                if let Some(rows) = &mut member.rows.0 {
+                member.condition.record_proposal(now);
+                if let Some(rows) = &mut *member.rows {
                     let index_of = |limit| {
-                        let index = self.planner.cache.0.index_of(limit);
+                        let index = self.planner.cache.index_of(limit);
                         index.expect("a plan contains leased limits only")
                     };
                     let with_row = |change: &Change| {
-                        let row = self.planner.leased_limits.0[index_of(change.limit)].row?;
+                        let row = self.planner.leased_limits[index_of(change.limit)].row?;
                         Some((row, change.entry))
                     };
-                    self.planner.rows_made.0 += 1;
+                    *self.planner.rows_made += 1;
                     let changes = changes.iter().filter_map(with_row);
-                    rows.change(self.planner.rows_made.0, changes.collect());
+                    rows.change(*self.planner.rows_made, changes.collect());
                 }
             }
-            self.book
+            self.ledger
                 .end_proposal(part.slot, self.proposals.latest, changes);
             if self.rules.breaks(Mutation::GrowBeforeShrink) {
-                self.book.acknowledge(part.slot, self.proposals.latest);
+                self.ledger.acknowledge(part.slot, self.proposals.latest);
             }
         }
         self.propose_borrowed(now);
@@ -122,9 +122,9 @@ impl Leader {
         for voter in self.voters.others(|voter| plan.has(voter)) {
             self.send_proposal(voter, Rows::default(), None, &mut registers);
         }
-        self.book.close(self.proposals.latest);
+        self.ledger.close(self.proposals.latest);
         plan.changes.clear();
-        self.planner.cache.0.spare = plan.changes;
+        self.planner.cache.spare = plan.changes;
         self.roster.mark_floors_proposed(self.proposals.latest);
         self.proposals.renewal_forced = false;
         self.commit(now);
@@ -136,24 +136,24 @@ impl Leader {
         let Some(member) = self.roster.members.get_mut(&node) else {
             return Rows::default();
         };
-        if self.book.take_latest_flag(member.slot) {
-            member.rows.0 = None;
+        if self.ledger.take_latest_flag(member.slot) {
+            *member.rows = None;
         }
-        let rows = member.rows.0.get_or_insert_with(|| {
+        let rows = member.rows.get_or_insert_with(|| {
             let blank = Row::default();
-            let leased_limits = self.planner.leased_limits.0.iter();
+            let leased_limits = self.planner.leased_limits.iter();
             let of_rows = leased_limits.filter_map(|leased| Some((leased.row?, leased)));
             let mut rows = alloc::vec![blank; of_rows.clone().count()];
             for (row, leased) in of_rows {
-                let latest = self.book.holding(member.slot, leased.slot).latest;
+                let latest = self.ledger.holding(member.slot, leased.slot).latest;
                 rows[row] = Row {
                     limit: leased.id,
                     amount: latest.amount,
                     floor: latest.floor,
                 };
             }
-            self.planner.rows_made.0 += 1;
-            LatestRows::new(self.planner.rows_made.0, rows)
+            *self.planner.rows_made += 1;
+            LatestRows::new(*self.planner.rows_made, rows)
         });
         rows.rows()
     }
@@ -202,8 +202,8 @@ impl Leader {
             self.timing.lease_expiry_wait()
         };
         if !rows.is_empty() {
-            let account = self.book.account(node);
-            self.book.extend_lease(account, received_at + wait);
+            let account = self.ledger.account(node);
+            self.ledger.extend_lease(account, received_at + wait);
         }
         let lease = if self.roster.may_hold_unleased_share(node) {
             self.timing.lease
@@ -257,7 +257,7 @@ impl Leader {
         if let Some(known) = registers.iter().find(is_alike) {
             return Some(known.clone());
         }
-        let mut nodes = self.book.envelopes_since(base);
+        let mut nodes = self.ledger.envelopes_since(base);
         if self.rules.breaks(Mutation::FloorsUnrecorded) {
             nodes.iter_mut().for_each(without_floors);
         }

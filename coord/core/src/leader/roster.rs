@@ -26,11 +26,11 @@ use core::time::Duration;
 use weir_model::{Amount, Generation, Incarnation, Limit, LimitId, Nanos, NodeId, Scale};
 
 use super::{
-    member::{Count, Member},
+    member::{Count, MemberState},
     state::{Command, Leader, StepDown, coordinated},
 };
 use crate::{
-    book::LimitSlot,
+    ledger::LimitSlot,
     partitions::StrictSince,
     record::{LiveNode, MemberRecord, ReservedFloor, StoreOutcome},
     rules::Mutation,
@@ -88,7 +88,7 @@ pub(crate) enum AdmissionStage {
 /// The members, and the nodes that are joining or leaving.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Roster {
-    pub(crate) members: BTreeMap<NodeId, Member>,
+    pub(crate) members: BTreeMap<NodeId, MemberState>,
     pub(crate) admissions: BTreeMap<NodeId, Admission>,
     pub(crate) removals: BTreeMap<NodeId, Removal>,
     /// Members removed in this term. An outdated listing of the roster does not restore them.
@@ -130,7 +130,7 @@ impl Roster {
                 false => self.without_interfaces.insert(record.node),
             };
             if has_changed && let Some(member) = members.get_mut(&record.node) {
-                member.needs_review.0 = true;
+                *member.needs_review = true;
             }
         }
     }
@@ -255,7 +255,7 @@ impl Roster {
 
     /// Returns true if a member gets no share: it is drained, or [gets nothing](Self::gets_nothing).
     pub(crate) fn gets_no_share(&self, node: NodeId) -> bool {
-        let is_drained = |member: &super::member::Member| member.record.is_drained;
+        let is_drained = |member: &super::member::MemberState| member.record.is_drained;
         self.gets_nothing(node) || self.members.get(&node).is_some_and(is_drained)
     }
 }
@@ -293,11 +293,11 @@ impl Leader {
                     .map(|limit| (limit.id, admission.record.floor(limit)))
                     .collect();
                 let skips = self.rules.breaks(Mutation::AdmitWithoutRoom);
-                let has_room = self.book.has_room(*node, &floors)
+                let has_room = self.ledger.has_room(*node, &floors)
                     && self.portions_have_room(*node, |limit| admission.record.floor(limit));
                 if has_room || skips {
                     for floor in &admission.record.floors {
-                        self.book
+                        self.ledger
                             .reserve(*node, floor.limit, floor.scale, floor.amount);
                     }
                     admission.stage = AdmissionStage::Reserved;
@@ -319,7 +319,12 @@ impl Leader {
 
     /// Returns the floor that the roster reserves for a member, whatever the result of a write in
     /// progress. While a smaller floor is being written, a policy that raises it again has to wait.
-    pub(super) fn reserved_floor(&self, node: NodeId, member: &Member, limit: &Limit) -> Amount {
+    pub(super) fn reserved_floor(
+        &self,
+        node: NodeId,
+        member: &MemberState,
+        limit: &Limit,
+    ) -> Amount {
         let known = member.floor(limit);
         match self.roster.admissions.get(&node) {
             Some(admission)
@@ -339,12 +344,12 @@ impl Leader {
     fn review_floors(&mut self) {
         let mut to_review = Vec::new();
         for (node, member) in &mut self.roster.members {
-            member.needs_review.0 |= self.book.take_floor_flag(member.slot);
-            let has_cause = member.needs_review.0 || member.wants_drained.is_some();
+            *member.needs_review |= self.ledger.take_floor_flag(member.slot);
+            let has_cause = *member.needs_review || member.wants_drained.is_some();
             let is_moving = self.roster.admissions.contains_key(node)
                 || self.roster.removals.contains_key(node);
             if has_cause && !is_moving {
-                member.needs_review.0 = false;
+                *member.needs_review = false;
                 to_review.push(*node);
             }
         }
@@ -371,7 +376,7 @@ impl Leader {
                 let wanted = coordinated(&self.policies.active)
                     .filter(|_| !self.roster.without_interfaces.contains(node))
                     .map(|limit| (limit.id, limit.scale, limit.floor));
-                admission.record.floors = merged(self.book.reserved(*node), wanted);
+                admission.record.floors = merged(self.ledger.reserved(*node), wanted);
             }
         }
     }
@@ -383,7 +388,7 @@ impl Leader {
             return;
         };
         let record = MemberRecord {
-            floors: merged(self.book.reserved(node), core::iter::empty()),
+            floors: merged(self.ledger.reserved(node), core::iter::empty()),
             membership_lease,
             ..member.record.clone()
         };
@@ -410,7 +415,7 @@ impl Leader {
         let (record, drained) = (&member.record, member.wants_drained);
         let (floors, stage) = self.due_floors(node).or_else(|| {
             drained?;
-            let same = merged(self.book.reserved(node), core::iter::empty());
+            let same = merged(self.ledger.reserved(node), core::iter::empty());
             Some((same, AdmissionStage::Asked))
         })?;
         let record = MemberRecord {
@@ -428,27 +433,27 @@ impl Leader {
         let wanted = coordinated(&self.policies.active)
             .map(|limit| (limit.id, limit.scale, floor_of(limit)));
         let slot = self.roster.members.get(&node)?.slot;
-        let leased_limits = &self.planner.leased_limits.0;
+        let leased_limits = &*self.planner.leased_limits;
         let is_larger = leased_limits.iter().any(|leased| {
-            let (reserved, _) = self.book.floors(slot, leased.slot);
+            let (reserved, _) = self.ledger.floors(slot, leased.slot);
             let named = leased.named(&self.policies.active);
             named.is_some_and(|limit| !floor_of(limit).fits(reserved))
         });
         if is_larger {
             return Some((
-                merged(self.book.reserved(node), wanted),
+                merged(self.ledger.reserved(node), wanted),
                 AdmissionStage::Waiting,
             ));
         }
         let is_smaller = leased_limits.iter().any(|leased| {
-            let (reserved, spendable) = self.book.floors(slot, leased.slot);
+            let (reserved, spendable) = self.ledger.floors(slot, leased.slot);
             let floor = leased.named(&self.policies.active).map(floor_of);
             floor.is_some_and(|floor| reserved != floor && spendable.fits(floor))
         });
         is_smaller.then(|| {
-            let least = self.book.reserved(node).map(|(limit, scale, reserved)| {
-                let found = self.book.limit_slot(limit);
-                let floors = found.map(|limit| self.book.floors(slot, limit));
+            let least = self.ledger.reserved(node).map(|(limit, scale, reserved)| {
+                let found = self.ledger.limit_slot(limit);
+                let floors = found.map(|limit| self.ledger.floors(slot, limit));
                 let (_, spendable) = floors.unwrap_or_default();
                 let wanted = self.policies.active.limit(limit).map(floor_of);
                 // A limit that is not active keeps its floor, since it may be activated again.
@@ -508,22 +513,22 @@ impl Leader {
                     if !self.roster.members.contains_key(&node) {
                         // A former member may have stored floors, and may use them again as soon as
                         // the roster reserves them.
-                        self.book.assume_reserved(node);
+                        self.ledger.assume_reserved(node);
                     }
                     self.roster.removed.remove(&node);
-                    let slot = self.book.account(node);
-                    self.planner.cache.0.is_outdated = true;
+                    let slot = self.ledger.account(node);
+                    self.planner.cache.is_outdated = true;
                     let member = self.roster.members.entry(node);
                     let member = member.or_insert_with(|| {
-                        let mut admitted = Member::new(admission.record.clone(), slot);
+                        let mut admitted = MemberState::new(admission.record.clone(), slot);
                         admitted.heard_at = now;
                         admitted
                     });
                     // `merged` returns the floors in order.
                     member.record = admission.record;
                     member.follow_recorded_membership(now);
-                    member.has_floors = Cached(None);
-                    self.planner.cache.0.is_outdated = true;
+                    member.has_floors = Cached::new(None);
+                    self.planner.cache.is_outdated = true;
                     let is_drained = member.record.is_drained;
                     member.wants_drained =
                         member.wants_drained.filter(|wants| *wants != is_drained);
@@ -534,12 +539,12 @@ impl Leader {
 
     /// Replaces the reserved floors of a node by these.
     fn reserve_exactly(&mut self, node: NodeId, floors: &[ReservedFloor]) {
-        let before: Vec<(LimitId, Scale, Amount)> = self.book.reserved(node).collect();
+        let before: Vec<(LimitId, Scale, Amount)> = self.ledger.reserved(node).collect();
         for (limit, scale, _) in before {
-            self.book.reserve(node, limit, scale, Amount::ZERO);
+            self.ledger.reserve(node, limit, scale, Amount::ZERO);
         }
         for floor in floors {
-            self.book
+            self.ledger
                 .reserve(node, floor.limit, floor.scale, floor.amount);
         }
     }
@@ -567,11 +572,11 @@ impl Leader {
             {
                 if !self.rules.breaks(Mutation::FloorsUnrecorded) {
                     self.reserve_exactly(record.node, &record.floors);
-                    self.book.assume_reserved(record.node);
+                    self.ledger.assume_reserved(record.node);
                 }
-                let slot = self.book.account(record.node);
-                self.planner.cache.0.is_outdated = true;
-                let mut member = Member::new(record, slot);
+                let slot = self.ledger.account(record.node);
+                self.planner.cache.is_outdated = true;
+                let mut member = MemberState::new(record, slot);
                 member.begin_membership(now);
                 self.roster.members.insert(member.record.node, member);
             }

@@ -8,7 +8,7 @@ use weir_model::{
     rows::Rows,
 };
 
-use crate::book::Entry;
+use crate::ledger::Entry;
 
 /// The rows of the latest proposal to a member.
 ///

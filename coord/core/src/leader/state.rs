@@ -17,7 +17,7 @@ use super::{
     health::Comparison,
     hot_keys::HotKeys,
     loans::Loans,
-    member::{LastReport, Member, is_superseded},
+    member::{LastReport, MemberState, is_superseded},
     period::Period,
     planner::Planner,
     policies::Policies,
@@ -29,7 +29,7 @@ use super::{
     voters::Voters,
 };
 use crate::{
-    book::Book,
+    ledger::Ledger,
     partitions::Partitions,
     record::{MemberRecord, PolicyRecord, StoreOutcome, TermRecord},
     rules::Rules,
@@ -146,7 +146,20 @@ pub struct TermStart {
     pub in_force: PolicyRecord,
 }
 
-/// The leader of one term.
+/// The leader of one term. Each field is one subject, whose data and steps are in the module of its name.
+///
+/// A [`Member`](crate::member::Member), or the shell of a host alone, makes these calls:
+///
+/// 1. [`new`](Self::new), once ZooKeeper has confirmed the term. The leader then asks the voters for their promises,
+///    and proposes nothing before it has adopted their register.
+/// 2. [`handle`](Self::handle), for each [`Input`]. A report updates the demands. A tick divides the budgets and
+///    proposes the shares that the ledger allows. An acknowledgement may complete a majority, which commits the
+///    proposal and makes room for the next one.
+/// 3. The `set_` methods, whenever their facts change. They send nothing by themselves.
+/// 4. After each call: [`poll_command`](Self::poll_command) until it returns `None`, and in a region
+///    [`take_loan_news`](Self::take_loan_news). The result of a write returns as an input.
+///
+/// The caller drops the leader after [`Command::StepDown`].
 #[derive(Clone, Debug, Hash)]
 pub struct Leader {
     pub(super) node: NodeId,
@@ -155,7 +168,7 @@ pub struct Leader {
     pub(super) timing: Timing,
     pub(super) period: Period,
     pub(super) rules: Rules,
-    pub(super) book: Book,
+    pub(super) ledger: Ledger,
     pub(super) policies: Policies,
     pub(super) roster: Roster,
     pub(super) voters: Voters,
@@ -200,7 +213,7 @@ impl Leader {
             timing,
             period: Period::new(timing, None),
             rules,
-            book: Book::default(),
+            ledger: Ledger::default(),
             policies,
             roster: Roster::default(),
             voters,
@@ -211,19 +224,21 @@ impl Leader {
             turns: BTreeMap::new(),
             loans: Loans::new(record.loan, now),
             partitions: Partitions::new(record.term, rules),
-            comparison: Cached(Comparison::default()),
+            comparison: Cached::new(Comparison::default()),
             stored_partitions: Version::default(),
             campaign: None,
             voter_change: None,
             inherited: None,
             commands: VecDeque::new(),
         };
-        leader.book.set_limits(coordinated(&leader.policies.active));
+        leader
+            .ledger
+            .set_limits(coordinated(&leader.policies.active));
         let leased = coordinated(&leader.policies.active);
         leader.debts.assume_largest_debt(leased, now);
         leader.learn_hot_keys(now);
         leader.index_policy();
-        leader.book.close(Generation(0));
+        leader.ledger.close(Generation(0));
         if needs_promises {
             leader.campaign = Some(Campaign::new(record, rules, now));
         }
@@ -309,7 +324,7 @@ impl Leader {
         member.heard_at = now;
         member.lists.clone_from(&report.lists);
         member.has_open_interface = report.has_open_interface;
-        member.condition.0.record_report(report, attentive, now);
+        member.condition.record_report(report, attentive, now);
         if report.policy == self.policies.version {
             self.count(previous_report, report, now);
         }
@@ -366,7 +381,7 @@ impl Leader {
             member.acknowledged = Some((generation, now));
         }
         member.unanswered_since = None;
-        self.book.acknowledge(member.slot, generation);
+        self.ledger.acknowledge(member.slot, generation);
         self.commit_to(ack.node);
     }
 
@@ -439,7 +454,7 @@ impl Leader {
         if is_idle && !self.voters.is_empty() {
             return self.step_down(StepDown::Idle);
         }
-        self.loans.has_news.0 = true;
+        *self.loans.has_news = true;
         self.compare_members(now);
         self.assume_unreported_grants(now);
         self.period.record(work, now);
@@ -470,7 +485,7 @@ impl Leader {
         if self.proposals.committed < self.proposals.latest || self.is_planned_in_parts() {
             return;
         }
-        let is_awaited = |member: &Member| {
+        let is_awaited = |member: &MemberState| {
             let answered = member.acknowledged.map(|(generation, _)| generation);
             self.takes_part(member, now) && answered != Some(self.proposals.latest)
         };
@@ -478,15 +493,14 @@ impl Leader {
         let awaited = self
             .proposals
             .awaited
-            .0
             .and_then(|node| self.roster.members.get(&node));
         if awaited.is_some_and(is_awaited) {
             return;
         }
         let mut members = self.roster.members.iter();
         let awaited = members.find(|(_, member)| is_awaited(member));
-        self.proposals.awaited.0 = awaited.map(|(node, _)| *node);
-        if self.proposals.awaited.0.is_none() {
+        *self.proposals.awaited = awaited.map(|(node, _)| *node);
+        if self.proposals.awaited.is_none() {
             self.advance(now);
         }
     }
@@ -541,7 +555,7 @@ impl Leader {
 
     /// Frees budget that can no longer be held, and removes outdated state.
     fn release(&mut self, now: Nanos) {
-        self.book.expire(now);
+        self.ledger.expire(now);
         self.roster
             .drop_silent_candidates(self.timing.max_report_age(), now);
         let (wait, latest) = (self.timing.lease_expiry_wait(), self.proposals.latest);
@@ -558,14 +572,14 @@ impl Leader {
     }
 
     /// Returns the members with recent reports that have this policy and answer proposals.
-    pub(super) fn participating(&self, now: Nanos) -> impl Iterator<Item = (NodeId, &Member)> {
+    pub(super) fn participating(&self, now: Nanos) -> impl Iterator<Item = (NodeId, &MemberState)> {
         let members = self.roster.members.iter();
         members
             .filter(move |(_, member)| self.takes_part(member, now))
             .map(|(node, member)| (*node, member))
     }
 
-    pub(super) fn takes_part(&self, member: &Member, now: Nanos) -> bool {
+    pub(super) fn takes_part(&self, member: &MemberState, now: Nanos) -> bool {
         member.last_report.is_some_and(|last| {
             let answers = member
                 .unanswered_since

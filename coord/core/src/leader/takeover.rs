@@ -31,7 +31,7 @@ use weir_model::{
 
 use super::state::{Command, Leader, StepDown, coordinated};
 use crate::{
-    record::{EnvelopeRecord, TermRecord},
+    record::{Register, TermRecord},
     rules::{Mutation, Rules},
     timing::{Timing, lease_expiry_wait_for},
     voters::has_majority_in_each,
@@ -52,7 +52,7 @@ pub(crate) struct Campaign {
     /// The time at which the last required voter promised. No older leader has committed anything
     /// since.
     agreed: Option<Nanos>,
-    pub(crate) latest: Option<EnvelopeRecord>,
+    pub(crate) latest: Option<Register>,
     pub(crate) since: Nanos,
 }
 
@@ -112,7 +112,7 @@ impl Campaign {
     }
 }
 
-pub(crate) fn position(record: &EnvelopeRecord) -> ProposalId {
+pub(crate) fn position(record: &Register) -> ProposalId {
     ProposalId {
         term: record.term,
         generation: record.generation,
@@ -249,17 +249,17 @@ impl Leader {
 
     /// Adopts the amounts that an older leader may have granted until `now`. No host has had a longer lease than
     /// `longest_lease`.
-    fn adopt(&mut self, record: &EnvelopeRecord, longest_lease: Duration, now: Nanos) {
+    fn adopt(&mut self, record: &Register, longest_lease: Duration, now: Nanos) {
         let record = &*self.adopt_loans(record, longest_lease, now);
         let lease = record.lease.max(self.timing.lease);
         let end = now + lease_expiry_wait_for(lease);
-        self.book.adopt(record, end);
+        self.ledger.adopt(record, end);
         // The roster was read after the term was taken. A node that is missing from it was removed
         // and has no floors, even if the leader that removed it failed before it updated the
         // register.
         for node in &record.nodes {
             if !self.roster.members.contains_key(&node.node) {
-                self.book.forget_floors(node.node);
+                self.ledger.forget_floors(node.node);
             }
         }
         self.inherited = Some((lease, end));

@@ -99,7 +99,7 @@ impl Leader {
         let sharing = || participants.iter().filter(|one| one.role == Role::Shares);
         let too_few = 1..sharing().count();
         let mut before = core::mem::take(&mut self.turns);
-        for leased in &self.planner.leased_limits.0 {
+        for leased in &*self.planner.leased_limits {
             let limit = leased.named(&self.policies.active);
             let Some(limit) = limit.filter(|limit| too_few.contains(&places(limit, limit.budget)))
             else {
@@ -112,7 +112,7 @@ impl Leader {
             };
             let mut turns = before.remove(&limit.id).unwrap_or_default();
             if turns.advance(limit, &sharing().map(rates).collect(), now) {
-                self.book.flag_limit(leased.slot);
+                self.ledger.flag_limit(leased.slot);
             }
             self.turns.insert(limit.id, turns);
         }

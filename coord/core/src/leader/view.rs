@@ -8,7 +8,7 @@ use weir_model::{Amount, Limit, LimitId, Nanos, PolicyVersion, Scale, Term, mess
 use super::{
     forgetting::Absence,
     health::MemberHealth,
-    member::{GrantView, Member},
+    member::{GrantView, MemberState},
     state::Leader,
 };
 use crate::{demand::Rates, record::MemberRecord};
@@ -27,17 +27,17 @@ impl Leader {
     /// Returns the limits whose envelopes add up to more than the budget (I4): none, except while a
     /// lowered budget is being collected.
     pub fn over_budget(&self) -> impl Iterator<Item = LimitId> {
-        self.book.over_budget()
+        self.ledger.over_budget()
     }
 
     /// Returns the upper bound in the ledger for the amount of a limit that a node may be using.
     pub fn envelope(&self, node: weir_model::NodeId, limit: LimitId) -> Amount {
-        self.book.envelope(node, limit)
+        self.ledger.envelope(node, limit)
     }
 
     /// Returns the units of [`Self::envelope`]; `None` for a limit that is not in the ledger.
     pub fn scale(&self, limit: LimitId) -> Option<Scale> {
-        self.book.scale(limit)
+        self.ledger.scale(limit)
     }
 
     /// Returns the latest committed generation; 0 if there is none.
@@ -53,7 +53,7 @@ impl Leader {
 
     /// Returns the state of every member.
     pub fn view(&self, now: Nanos) -> Vec<MemberView> {
-        let is_listed = |member: &&Member| {
+        let is_listed = |member: &&MemberState| {
             let removal = self.roster.removals.get(&member.record.node);
             removal.is_none_or(|removal| !removal.is_unlisted)
         };
@@ -78,20 +78,20 @@ impl Leader {
     pub(super) fn assume_unreported_grants(&mut self, now: Nanos) {
         let overdue = self.timing.member_timeout()..=self.timing.lease;
         for member in self.roster.members.values_mut() {
-            if !overdue.contains(&member.condition.0.wait(now)) {
+            if !overdue.contains(&member.condition.wait(now)) {
                 continue;
             }
             let limits = self.policies.active.limits.iter();
             let kept = limits.filter(|limit| limit.is_kept());
-            for slot in kept.filter_map(|limit| self.book.limit_slot(limit.id)) {
-                let envelope = self.book.holding(member.slot, slot).envelope;
+            for slot in kept.filter_map(|limit| self.ledger.limit_slot(limit.id)) {
+                let envelope = self.ledger.holding(member.slot, slot).envelope;
                 let held = &mut member.count_mut(slot).held;
                 held.amount = held.amount.max(envelope);
             }
         }
     }
 
-    fn shares(&self, member: &Member, now: Nanos) -> Vec<ShareView> {
+    fn shares(&self, member: &MemberState, now: Nanos) -> Vec<ShareView> {
         if self.roster.without_interfaces.contains(&member.record.node) {
             return Vec::new();
         }
@@ -99,8 +99,8 @@ impl Leader {
             .last_report
             .is_some_and(|last| now - last.at <= self.timing.max_report_age());
         let share = |limit: &Limit| {
-            let slot = self.book.limit_slot(limit.id);
-            let holding = slot.map(|slot| self.book.holding(member.slot, slot));
+            let slot = self.ledger.limit_slot(limit.id);
+            let holding = slot.map(|slot| self.ledger.holding(member.slot, slot));
             let holding = holding.unwrap_or_default();
             let count = slot
                 .filter(|_| limit.is_leased())

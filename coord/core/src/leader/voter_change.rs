@@ -6,7 +6,7 @@ use core::time::Duration;
 use weir_model::{Nanos, NodeId};
 
 use super::{
-    member::Member,
+    member::MemberState,
     state::{Command, Leader},
 };
 use crate::voters::choose_voters_in_zones;
@@ -33,7 +33,7 @@ impl Leader {
         let staying: Vec<_> = staying.filter(|(node, _)| !self.leaves(*node)).collect();
         // A late report does not show that a member lives. An answer to a recent proposal does.
         let is_recent = |(_, at): (_, Nanos)| now - at <= self.timing.max_answer_age();
-        let votes = |member: &Member| {
+        let votes = |member: &MemberState| {
             member.acknowledged.is_some_and(is_recent)
                 && member.last_report.is_some_and(|last| !last.abstains)
         };
@@ -65,8 +65,9 @@ impl Leader {
         let mut wanted = choose_voters_in_zones(&ready, &kept, &self.roster.zones);
         if wanted.len() == 1 && voters.len() > 1 {
             // Another member may have died since its answer, and the fleet would not survive that choice.
-            let answer =
-                |(node, member): &&(NodeId, &Member)| (*node == self.node, member.acknowledged);
+            let answer = |(node, member): &&(NodeId, &MemberState)| {
+                (*node == self.node, member.acknowledged)
+            };
             let surest = staying
                 .iter()
                 .filter(|(node, _)| ready.contains(node))

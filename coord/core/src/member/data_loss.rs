@@ -5,7 +5,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use weir_model::{Nanos, NodeId, Term};
 
 use super::{
-    interface::{Leadership, Recollection, VoterAnswer},
+    interface::{Leadership, RecordsAge, VoterAnswer},
     memory::Memory,
 };
 use crate::{
@@ -68,7 +68,7 @@ impl DataLoss {
         &self,
         node: NodeId,
         known: &TermRecord,
-        own: Recollection,
+        own: RecordsAge,
         timing: Timing,
         now: Nanos,
     ) -> bool {
@@ -83,7 +83,7 @@ impl DataLoss {
     pub(super) fn is_ahead(
         &self,
         node: NodeId,
-        own: Recollection,
+        own: RecordsAge,
         timing: Timing,
         now: Nanos,
     ) -> bool {
@@ -102,7 +102,7 @@ impl DataLoss {
     /// this node nor ZooKeeper has.
     pub(super) fn with_later_voters(
         &self,
-        own: Recollection,
+        own: RecordsAge,
         timing: Timing,
         now: Nanos,
     ) -> BTreeSet<NodeId> {

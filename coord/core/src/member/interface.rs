@@ -202,12 +202,12 @@ pub enum Leadership {
     /// The node receives commits.
     Commits,
     /// It receives none, and has read these records.
-    Missing(Recollection),
+    Missing(RecordsAge),
 }
 
 /// The age of the newest records that a node has read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Recollection {
+pub struct RecordsAge {
     /// As in the record of `term`.
     pub voters_since: Option<Term>,
     /// The term.
@@ -216,7 +216,7 @@ pub struct Recollection {
     pub roster_version: Option<i32>,
 }
 
-impl Recollection {
+impl RecordsAge {
     /// Returns true if these records are newer than `other`.
     pub(super) fn is_after(self, other: Self) -> bool {
         match self.voters_since.zip(other.voters_since) {

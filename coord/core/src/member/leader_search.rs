@@ -25,15 +25,15 @@ impl Member {
     pub(super) fn search(&mut self, now: Nanos) {
         let lease = self.config.timing.lease;
         let is_old = |(_, since): &mut (LeaderAddress, Nanos)| now - *since > lease;
-        let is_alone = self.candidacy.has_no_leader_contact(now);
+        let is_alone = self.election.candidacy.has_no_leader_contact(now);
         // That leader is silent, or ZooKeeper is reachable and names no newer one.
-        let is_doubtful = is_alone || self.is_connected;
+        let is_doubtful = is_alone || self.connection.is_up;
         if is_doubtful {
             self.leader_search.found.take_if(is_old);
         }
-        let is_member = self.membership == Membership::Member;
-        let leads = self.leader.is_some() || self.is_taking_over;
-        let is_told = self.is_connected || !is_alone;
+        let is_member = self.hosts.membership == Membership::Member;
+        let leads = self.leader.is_some() || self.election.is_taking_over;
+        let is_told = self.connection.is_up || !is_alone;
         if leads || !is_member || is_told {
             return;
         }
@@ -42,7 +42,7 @@ impl Member {
         };
         let (term, voters) = (self.known_term(), &record.voters);
         let is_asked = |node: NodeId| node != self.config.node && voters.contains(&node);
-        let asked = self.live.iter().map(|live| &live.record);
+        let asked = self.hosts.live.iter().map(|live| &live.record);
         let asked: Vec<_> = asked.filter(|record| is_asked(record.node)).collect();
         for _ in 0..VOTERS_ASKED_PER_TICK.min(asked.len()) {
             let voter = asked[self.leader_search.asked % asked.len()];
@@ -57,7 +57,8 @@ impl Member {
 
     /// Handles a voter's answer, which may name the newest leader.
     pub fn record_answer(&mut self, answer: VoterAnswer, now: Nanos) {
-        self.candidacy
+        self.election
+            .candidacy
             .record_answer(answer.voter, answer.term, answer.suspects, now);
         self.data_loss.record_answer(&answer, now);
         let Some(newest) = answer.newest else {
@@ -92,13 +93,14 @@ impl Member {
     /// nobody. Every tick calls this, so no order of events leaves a member without its leader.
     pub(super) fn follow(&mut self) {
         // After a restart this node has no register that would keep a leader from an older policy.
-        let is_ahead = self.has_lost_policy() && self.last_commit.is_none();
-        let is_follower = self.registration.is_some() && self.leader.is_none() && !is_ahead;
+        let is_ahead = self.has_lost_policy() && self.followed.last_commit.is_none();
+        let is_follower =
+            self.connection.registration.is_some() && self.leader.is_none() && !is_ahead;
         let newest = self.newest_leader();
         let newest = newest.filter(|newest| is_follower && newest.leader != self.config.node);
         let leader = newest.map(|newest| (newest.leader, newest.address));
-        if leader != self.followed {
-            self.followed.clone_from(&leader);
+        if leader != self.followed.target {
+            self.followed.target.clone_from(&leader);
             self.outputs.push_back(Output::Follow(leader));
         }
     }

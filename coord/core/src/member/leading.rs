@@ -32,20 +32,20 @@ impl Member {
             .is_some_and(|known| record.is_behind(known));
         // Rule 20, *repair*: this leader would write the outdated roster again as the newest one.
         let is_outdated = inherited.roster.version < record.roster_version;
-        if self.registration.is_none() || is_overtaken || is_outdated {
+        if self.connection.registration.is_none() || is_overtaken || is_outdated {
             return self.give_up_take_over();
         }
-        self.is_taking_over = false;
-        self.unlogged_resignation = None;
+        self.election.is_taking_over = false;
+        self.election.unlogged_resignation = None;
         let Inherited {
             roster,
             in_force,
             partitions,
         } = inherited;
         self.at_least = self.at_least.max(record.term);
-        self.candidacy.set_term(record.term, now);
+        self.election.candidacy.set_term(record.term, now);
         self.term_claims.clear();
-        self.retry = Default::default();
+        self.election.retry = Default::default();
         self.data_loss.older_roster = None;
         if self
             .term
@@ -66,14 +66,14 @@ impl Member {
             policy: self.policies.active().clone(),
             in_force,
         };
-        self.roster = roster;
+        self.hosts.roster = roster;
         let (timing, rules) = (self.config.timing, self.config.rules);
         let mut leader = Leader::with_rules(term_start, timing, rules, now);
         leader.inherit_partitions(partitions.as_ref(), self.config.partitions);
-        if let Some(period) = self.period {
+        if let Some(period) = self.followed.period {
             leader.set_period(period);
         }
-        leader.set_live(&self.live);
+        leader.set_live(&self.hosts.live);
         self.leader = Some(leader);
         self.update_awaited_nodes();
         self.outputs.push_back(Output::AcceptNodes(true));
@@ -85,8 +85,8 @@ impl Member {
 
     /// Ends a take-over that has brought this node no term.
     pub(super) fn give_up_take_over(&mut self) {
-        self.is_taking_over = false;
-        let resignation = self.unlogged_resignation.take();
+        self.election.is_taking_over = false;
+        let resignation = self.election.unlogged_resignation.take();
         self.outputs.extend(resignation.map(Output::Log));
         if self.leader.is_none() {
             self.outputs.push_back(Output::AcceptNodes(false));
@@ -157,7 +157,7 @@ impl Member {
             Command::Activate(version, places) => self.request(Request::Activate(version, places)),
             Command::StorePartitions(table) => self.request(Request::StorePartitions(table)),
             Command::ChangeVoters(voters) => {
-                if !self.is_taking_over && !self.data_loss.is_seen() {
+                if !self.election.is_taking_over && !self.data_loss.is_seen() {
                     self.log(Event::ChangingVoters(voters.clone()));
                     self.request_term(None, Some(voters), None);
                 }
@@ -175,8 +175,9 @@ impl Member {
             StepDown::Fenced => self.resign("another node leads a newer term"),
             StepDown::Idle => self.let_another_lead("no commit succeeded in time", now),
             StepDown::Isolated if self.may_be_succeeded(now) => {
-                self.leads_anyway_until = now + RESIGNATION_PAUSE;
-                self.doubts_link_until = Some(now + self.config.timing.lease * LEASES_OF_DOUBT);
+                self.election.leads_anyway_until = now + RESIGNATION_PAUSE;
+                self.election.doubts_link_until =
+                    Some(now + self.config.timing.lease * LEASES_OF_DOUBT);
                 self.let_another_lead("most members respond late", now);
             }
             StepDown::Isolated => {}
@@ -185,15 +186,15 @@ impl Member {
 
     /// Returns true if a resignation for a bad link may bring a better leader.
     fn may_be_succeeded(&self, now: Nanos) -> bool {
-        now >= self.leads_anyway_until
-            && now - self.connected_at < self.config.timing.lease * LEASES_WITHOUT_ZOOKEEPER
+        now >= self.election.leads_anyway_until
+            && now - self.connection.up_at < self.config.timing.lease * LEASES_WITHOUT_ZOOKEEPER
     }
 
     /// Resigns and goes to the end of the queue, since another node may reach the voters better.
     fn let_another_lead(&mut self, reason: &'static str, now: Nanos) {
         self.resign(reason);
         self.request(Request::Resign);
-        self.retry.wait(self.config.timing.lease, now);
+        self.election.retry.wait(self.config.timing.lease, now);
     }
 
     pub(super) fn resign(&mut self, reason: &'static str) {
@@ -201,8 +202,8 @@ impl Member {
             let term = leader.term();
             let resignation = Event::Resigned { term, reason };
             // A node can read this leader's next term before ZooKeeper has confirmed it here. Nodes stay attached then.
-            if self.is_taking_over {
-                self.unlogged_resignation = Some(resignation);
+            if self.election.is_taking_over {
+                self.election.unlogged_resignation = Some(resignation);
             } else {
                 self.log(resignation);
                 self.outputs.push_back(Output::AcceptNodes(false));
@@ -265,7 +266,7 @@ impl Member {
         let active = self.policies.active().0;
         let is_unwritten = leader.is_some_and(|leader| leader.policy_version() > active);
         let (members, pause) = (
-            self.roster.members.len(),
+            self.hosts.roster.members.len(),
             self.config.timing.leader_timeout(),
         );
         is_unwritten || self.policies.pause_admission(members, pause, now)
@@ -275,18 +276,24 @@ impl Member {
     fn log_if_full(&mut self, newcomer: &MemberRecord) {
         let leader = self.leader.as_ref();
         let is_full = leader.is_some_and(|leader| leader.rejects_join(newcomer.node));
-        if is_full && !self.is_fullness_logged {
+        if is_full && !self.hosts.is_fullness_logged {
             self.log(Event::FleetIsFull(newcomer.clone()));
         }
-        self.is_fullness_logged = is_full;
+        self.hosts.is_fullness_logged = is_full;
     }
 
     /// Returns a new roster record for a live node that is not a member yet.
     fn newcomer(&self, node: NodeId) -> Option<MemberRecord> {
-        if self.roster.members.iter().any(|member| member.node == node) {
+        if self
+            .hosts
+            .roster
+            .members
+            .iter()
+            .any(|member| member.node == node)
+        {
             return None;
         }
-        let mut live = self.live.iter().map(|live| &live.record);
+        let mut live = self.hosts.live.iter().map(|live| &live.record);
         let record = live.find(|record| record.node == node)?;
         Some(MemberRecord {
             node,

@@ -71,9 +71,9 @@ impl Member {
 
     /// Starts a new term if the leader needs longer loans than its term records (rule 28).
     pub(super) fn record_loan_length(&mut self, now: Nanos) {
-        let is_free = !self.is_taking_over
-            && now >= self.retry.until
-            && self.is_connected
+        let is_free = !self.election.is_taking_over
+            && now >= self.election.retry.until
+            && self.connection.is_up
             && !self.data_loss.is_seen();
         let leader = self.leader.as_ref().filter(|_| is_free);
         if let Some(length) = leader.and_then(|leader| leader.unrecorded_loan(now)) {

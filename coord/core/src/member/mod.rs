@@ -6,6 +6,7 @@
 
 mod data_loss;
 mod election;
+mod followed;
 mod interface;
 mod leader_answers;
 mod leader_search;
@@ -17,12 +18,11 @@ mod policies;
 mod repair;
 mod state;
 mod stopping;
-mod surroundings;
 mod take_over;
 mod term_claims;
 
 pub use interface::{
-    Event, HostUpdate, Inherited, LeaderAddress, Leadership, MemberConfig, Output, Recollection,
+    Event, HostUpdate, Inherited, LeaderAddress, Leadership, MemberConfig, Output, RecordsAge,
     Request, VoterAnswer,
 };
 pub use memory::Memory;

@@ -18,7 +18,7 @@ use alloc::{collections::BTreeSet, vec::Vec};
 use weir_model::{Nanos, NodeId, PolicyVersion};
 
 use super::{
-    interface::{Event, HostUpdate, Leadership, Output, Recollection},
+    interface::{Event, HostUpdate, Leadership, Output, RecordsAge},
     memory::Memory,
     state::{Member, Membership},
     take_over::Repair,
@@ -41,7 +41,7 @@ impl Member {
     /// term, and from time to time for the roster.
     #[must_use]
     pub fn memory(&self) -> Option<Memory> {
-        let roster = self.data_loss.has_roster.then_some(&self.roster);
+        let roster = self.data_loss.has_roster.then_some(&self.hosts.roster);
         Some(Memory::new(self.term.clone()?, roster))
     }
 
@@ -55,21 +55,28 @@ impl Member {
     #[must_use]
     pub fn leadership(&self, now: Nanos) -> Option<Leadership> {
         let timeout = self.config.timing.leader_timeout();
-        match self.last_commit.is_some_and(|at| now - at < timeout) {
+        match self
+            .followed
+            .last_commit
+            .is_some_and(|at| now - at < timeout)
+        {
             true => Some(Leadership::Commits),
-            false => self.recollection().map(Leadership::Missing),
+            false => self.records_age().map(Leadership::Missing),
         }
     }
 
-    fn recollection(&self) -> Option<Recollection> {
+    fn records_age(&self) -> Option<RecordsAge> {
         let known = self
             .term
             .as_ref()
             .filter(|_| self.data_loss.bare_term.is_none())?;
-        Some(Recollection {
+        Some(RecordsAge {
             voters_since: known.voters_since,
             term: known.term,
-            roster_version: self.data_loss.has_roster.then_some(self.roster.version),
+            roster_version: self
+                .data_loss
+                .has_roster
+                .then_some(self.hosts.roster.version),
         })
     }
 
@@ -83,7 +90,9 @@ impl Member {
         let Some(since) = self.data_loss.observe(now) else {
             return self.repair_policy(now);
         };
-        let is_free = !self.is_taking_over && now >= self.retry.until && self.is_connected;
+        let is_free = !self.election.is_taking_over
+            && now >= self.election.retry.until
+            && self.connection.is_up;
         if let Some(leader) = &self.leader {
             let members = leader.is_committing(now).then(|| leader.roster_records());
             // The report of its own new term may still be on its way.
@@ -116,13 +125,13 @@ impl Member {
         if is_newest && !(is_led && has_limits) && !self.is_removed() {
             if is_free {
                 self.write_again(match self.data_loss.has_roster {
-                    true => Repair::TermAndRoster(self.roster.members.clone()),
+                    true => Repair::TermAndRoster(self.hosts.roster.members.clone()),
                     false => Repair::Term,
                 });
             }
         } else if is_led && may_join && now - since >= timing.lease_expiry_wait() {
             self.drop_memory(now);
-        } else if now >= self.retry.until {
+        } else if now >= self.election.retry.until {
             self.give_way(now);
         }
     }
@@ -143,14 +152,16 @@ impl Member {
             return;
         }
         let has_limits = self.policies.recorded() > Some(PolicyVersion(0));
-        if has_limits && self.membership != Membership::Member {
+        if has_limits && self.hosts.membership != Membership::Member {
             // The policy may be that of an earlier fleet.
             return self.policies.drop_saved();
         }
         let is_led = self.leader.is_none()
             && self.leadership(now) == Some(Leadership::Commits)
-            && self.proposed_policy >= self.policy_version();
-        let is_free = !self.is_taking_over && now >= self.retry.until && self.is_connected;
+            && self.followed.proposed_policy >= self.policy_version();
+        let is_free = !self.election.is_taking_over
+            && now >= self.election.retry.until
+            && self.connection.is_up;
         if is_free && !is_led && !self.is_removed() {
             self.log(Event::Repairing);
             self.request_term(None, None, None);
@@ -178,13 +189,13 @@ impl Member {
 
     /// Returns the sender of a term whose record this node has not read. That term may have other voters.
     pub(super) fn unread_leader(&self) -> Option<NodeId> {
-        let (position, leader) = self.newest_message?;
+        let (position, leader) = self.followed.newest_message?;
         (position.term > self.term.as_ref()?.term).then_some(leader)
     }
 
     /// Returns true if a member has answered that the voters in `own` may have been replaced. Non-members do not count,
     /// since their records may be those of an earlier fleet.
-    fn has_missed_voters(&self, own: Recollection, now: Nanos) -> bool {
+    fn has_missed_voters(&self, own: RecordsAge, now: Nanos) -> bool {
         let nodes = self
             .data_loss
             .with_later_voters(own, self.config.timing, now);
@@ -193,7 +204,7 @@ impl Member {
     }
 
     fn is_listed(&self, node: NodeId) -> bool {
-        self.roster.members.iter().any(|one| one.node == node)
+        self.hosts.roster.members.iter().any(|one| one.node == node)
     }
 
     /// Asks the voters of the known and of the stored term, the leader of a later one, and some other members.
@@ -205,7 +216,7 @@ impl Member {
         let sets: Vec<_> = records.flat_map(TermRecord::voter_sets).collect();
         let mut voters: BTreeSet<NodeId> = sets.into_iter().flatten().collect();
         voters.extend(self.unread_leader());
-        let registered = self.live.iter().map(|live| live.record.node);
+        let registered = self.hosts.live.iter().map(|live| live.record.node);
         let others = registered.filter(|node| {
             *node != self.config.node && !voters.contains(node) && self.is_listed(*node)
         });
@@ -225,11 +236,11 @@ impl Member {
         });
         self.at_least = stored.term;
         self.term = None;
-        self.newest_message = None;
-        self.reported = None;
+        self.followed.newest_message = None;
+        self.connection.reported = None;
         self.policies.drop_saved();
         self.leader_search = Default::default();
-        self.candidacy.forget_term();
+        self.election.candidacy.forget_term();
         let forget = HostUpdate::ForgetTerm(stored.term);
         self.outputs.push_back(Output::UpdateHost(forget));
         let start = self.set_term(stored, now);
@@ -243,7 +254,7 @@ impl Member {
             if let Some(roster) = saved.roster() {
                 self.data_loss.min_roster_version = roster.version.max(saved.term.roster_version);
                 self.data_loss.has_roster = true;
-                self.roster = roster;
+                self.hosts.roster = roster;
             }
             self.term = Some(saved.term);
         }

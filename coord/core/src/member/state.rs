@@ -2,27 +2,26 @@
 
 use alloc::{
     collections::{BTreeSet, VecDeque},
-    string::String,
     vec::Vec,
 };
 use core::time::Duration;
 
-use weir_model::{
-    Generation, Incarnation, Nanos, NodeId, Policy, PolicyVersion, Term,
-    message::{ProposalId, ToNode},
-};
+use weir_model::{Incarnation, Nanos, NodeId, Policy, PolicyVersion, Term};
 
 use super::{
     data_loss::DataLoss,
+    election::Election,
+    followed::FollowedLeader,
     interface::{Event, HostUpdate, MemberConfig, Output, Request},
     leader_answers::LeaderSearch,
     loans::LoanFacts,
-    obstacles::{RetryPause, StaleTerm},
+    obstacles::RetryPause,
     policies::Policies,
+    stopping::Stop,
     term_claims::TermClaims,
 };
 use crate::{
-    candidacy::{Candidacy, QueuePosition},
+    candidacy::QueuePosition,
     leader::{Input, Leader},
     partitions::StrictSince,
     record::{LiveNode, MemberRecord, PolicyRecord, Roster, TermRecord},
@@ -42,7 +41,48 @@ pub(super) enum Membership {
     Removed,
 }
 
-/// See the [module](super).
+/// This daemon's session with ZooKeeper.
+#[derive(Debug, Default)]
+pub(super) struct Connection {
+    /// True while a server answers.
+    pub(super) is_up: bool,
+    /// The latest tick at which one did.
+    pub(super) up_at: Nanos,
+    pub(super) registration: Option<Incarnation>,
+    /// The incarnation in the host's reports. It is higher than the registration after ZooKeeper has lost data.
+    pub(super) reported: Option<Incarnation>,
+}
+
+/// The hosts of the fleet, and this node's place among them.
+#[derive(Debug, Default)]
+pub(super) struct Hosts {
+    pub(super) roster: Roster,
+    pub(super) live: Vec<LiveNode>,
+    /// The registered nodes that have left the roster. A removed node sends no reports.
+    departed: BTreeSet<NodeId>,
+    pub(super) membership: Membership,
+    /// The number in the latest [`HostUpdate::RosterSize`]; 0 while this node is no member.
+    roster_size: u32,
+    pub(super) is_fullness_logged: bool,
+    is_wait_logged: bool,
+}
+
+/// One node's part in the fleet.
+///
+/// A shell makes these calls:
+///
+/// 1. At the start: [`new`](Self::new), and then the `remember` methods with what the host has saved.
+/// 2. For each change in ZooKeeper, in its order: [`set_connected`](Self::set_connected),
+///    [`registered`](Self::registered), [`set_term`](Self::set_term), [`set_roster`](Self::set_roster) and the other
+///    `set_` methods. Some return a [`HostUpdate`] for the host's limits.
+/// 3. In each tick: [`tick`](Self::tick), which may ask for a take-over. Its result is
+///    [`begin_term`](Self::begin_term) or [`take_over_failed`](Self::take_over_failed).
+/// 4. For each message: [`record_leader_message`](Self::record_leader_message) if a leader has sent it, and
+///    [`handle_message`](Self::handle_message) if it is for the [`Leader`] on this node. The host's own messages pass
+///    through [`prepare_message`](Self::prepare_message).
+/// 5. After each of these calls: [`poll_output`](Self::poll_output) until it returns `None`. The result of a write goes
+///    to [`handle_answer`](Self::handle_answer).
+/// 6. At the end: [`begin_stop`](Self::begin_stop), and further calls until [`may_stop`](Self::may_stop).
 #[derive(Debug)]
 pub struct Member {
     pub(super) config: MemberConfig,
@@ -50,60 +90,18 @@ pub struct Member {
     pub(super) term: Option<TermRecord>,
     /// The highest term that any node is known to have promised.
     pub(super) at_least: Term,
-    pub(super) roster: Roster,
-    pub(super) live: Vec<LiveNode>,
-    /// The registered nodes that have left the roster. A removed node sends no reports.
-    departed: BTreeSet<NodeId>,
-    pub(super) registration: Option<Incarnation>,
-    /// The incarnation in the host's reports. It is higher than the registration after ZooKeeper has lost data.
-    pub(super) reported: Option<Incarnation>,
-    pub(super) membership: Membership,
-    pub(super) is_connected: bool,
-    /// The latest tick with a connection to ZooKeeper.
-    pub(super) connected_at: Nanos,
+    pub(super) connection: Connection,
+    pub(super) hosts: Hosts,
     pub(super) policies: Policies,
-    pub(super) candidacy: Candidacy,
-    pub(super) stale_term: StaleTerm,
     pub(super) data_loss: DataLoss,
+    pub(super) election: Election,
     pub(super) leader_search: LeaderSearch,
-    /// The leader in the latest [`Output::Follow`].
-    pub(super) followed: Option<(NodeId, String)>,
-    /// The time of the latest commit that this node received.
-    pub(super) last_commit: Option<Nanos>,
-    /// True if the latest proposal left this node nothing, as it does before a removal.
-    is_being_removed: bool,
-    /// The position and the leader of the newest message that names one. A campaign has generation 0.
-    pub(super) newest_message: Option<(ProposalId, NodeId)>,
-    /// The policy of the latest proposal.
-    pub(super) proposed_policy: PolicyVersion,
-    /// The start of an orderly stop.
-    pub(super) stop_began: Option<Nanos>,
-    /// The latest term whose leader has let this node stop.
-    pub(super) dismissed_in: Option<Term>,
-    pub(super) is_taking_over: bool,
-    /// The end of a term that this node's own take-over seems to have caused. It is logged only if that fails.
-    pub(super) unlogged_resignation: Option<Event>,
-    pub(super) retry: RetryPause,
+    pub(super) followed: FollowedLeader,
+    pub(super) stop: Stop,
+    /// The leader, while this node leads.
     pub(super) leader: Option<Leader>,
-    /// The period of reports and plans, if the latest leader has lengthened it.
-    pub(super) period: Option<Duration>,
     pub(super) loans: LoanFacts,
     pub(super) term_claims: TermClaims,
-    /// The term and the newest registration when this node last let nearer candidates go first.
-    pub(super) gave_way_in: Option<(Term, Option<Incarnation>)>,
-    /// The time before which this node does not give up a term for its bad link again.
-    pub(super) leads_anyway_until: Nanos,
-    /// The time until which it tells its successor about that; `None` afterwards.
-    pub(super) doubts_link_until: Option<Nanos>,
-    /// The median clock of the latest commit that had one.
-    pub(super) median: Option<i64>,
-    /// The leader's first proposal that runs from a timestamp of this incarnation. The medians of earlier commits may
-    /// refer to the clock of an earlier boot.
-    pub(super) medians_since: Option<ProposalId>,
-    /// The number in the latest [`HostUpdate::RosterSize`]; 0 while this node is no member.
-    roster_size: u32,
-    pub(super) is_fullness_logged: bool,
-    is_wait_logged: bool,
     /// The hosts that keep slots of locks.
     lock_keepers: Option<BTreeSet<NodeId>>,
     strict_since: StrictSince,
@@ -115,44 +113,20 @@ impl Member {
     #[must_use]
     pub fn new(config: MemberConfig) -> Self {
         Self {
-            candidacy: Candidacy::new(config.node, config.timing),
+            election: Election::new(&config),
             config,
             term: None,
             at_least: Term(0),
-            roster: Roster::default(),
-            live: Vec::new(),
-            departed: BTreeSet::new(),
-            registration: None,
-            reported: None,
-            membership: Membership::default(),
-            is_connected: false,
-            connected_at: Nanos::ZERO,
+            connection: Connection::default(),
+            hosts: Hosts::default(),
             policies: Policies::default(),
-            stale_term: StaleTerm::default(),
             data_loss: DataLoss::default(),
             leader_search: LeaderSearch::default(),
-            followed: None,
-            last_commit: None,
-            is_being_removed: false,
-            newest_message: None,
-            proposed_policy: PolicyVersion(0),
-            stop_began: None,
-            dismissed_in: None,
-            is_taking_over: false,
-            unlogged_resignation: None,
-            retry: RetryPause::default(),
+            followed: FollowedLeader::default(),
+            stop: Stop::default(),
             leader: None,
-            period: None,
             loans: LoanFacts::default(),
             term_claims: TermClaims::default(),
-            gave_way_in: None,
-            leads_anyway_until: Nanos::ZERO,
-            doubts_link_until: None,
-            median: None,
-            medians_since: None,
-            roster_size: 0,
-            is_fullness_logged: false,
-            is_wait_logged: false,
             lock_keepers: Some(BTreeSet::new()),
             strict_since: StrictSince::UNKNOWN,
             outputs: VecDeque::new(),
@@ -176,15 +150,17 @@ impl Member {
 
     /// Handles a tick. `work` is the processor time that this thread has used since the previous one.
     pub fn tick(&mut self, work: Duration, now: Nanos) {
-        self.doubts_link_until.take_if(|until| now >= *until);
-        if self.is_connected {
-            self.connected_at = now;
+        self.election
+            .doubts_link_until
+            .take_if(|until| now >= *until);
+        if self.connection.is_up {
+            self.connection.up_at = now;
         }
         self.search(now);
         self.repair(now);
         self.campaign(now);
         if let Some(leader) = &mut self.leader {
-            leader.set_lock_keepers(self.lock_keepers.as_ref().filter(|_| self.is_connected));
+            leader.set_lock_keepers(self.lock_keepers.as_ref().filter(|_| self.connection.is_up));
             leader.set_strict_since(self.strict_since);
         }
         self.drive_leader(Input::Tick(work), now);
@@ -197,13 +173,13 @@ impl Member {
 
     /// Records whether a ZooKeeper server answers.
     pub const fn set_connected(&mut self, is_connected: bool) {
-        self.is_connected = is_connected;
+        self.connection.is_up = is_connected;
     }
 
     /// Records the registration of this daemon. Returns the update for the host if a term was read before: a new
     /// incarnation counts only a term that was read on this session's connection.
     pub fn registered(&mut self, incarnation: Incarnation) -> Option<HostUpdate> {
-        self.registration = Some(incarnation);
+        self.connection.registration = Some(incarnation);
         let record = self.term.as_ref()?;
         Some(self.start_incarnation(incarnation, record.term, self.lease_or_loan(record)))
     }
@@ -212,10 +188,10 @@ impl Member {
     /// host. When the identity is free again, everything is read from ZooKeeper as at the start. Returns `None` if
     /// this daemon was not registered.
     pub fn give_up_identity(&mut self) -> Option<HostUpdate> {
-        self.registration.take()?;
+        self.connection.registration.take()?;
         self.resign("another host is registered under its identity");
         self.request(Request::Resign);
-        self.membership = Membership::Candidate;
+        self.hosts.membership = Membership::Candidate;
         self.follow();
         self.end_kept_shares();
         Some(HostUpdate::Member(None))
@@ -223,7 +199,7 @@ impl Member {
 
     /// Tells the host that it keeps no share, since it will not join again by itself.
     fn end_kept_shares(&mut self) {
-        self.roster_size = 0;
+        self.hosts.roster_size = 0;
         self.outputs
             .push_back(Output::UpdateHost(HostUpdate::RosterSize(0)));
     }
@@ -246,9 +222,9 @@ impl Member {
         self.end_search(term);
         self.follow();
         self.at_least = self.at_least.max(term);
-        self.candidacy.set_term(term, now);
+        self.election.candidacy.set_term(term, now);
         let lease = self.lease_or_loan(&record);
-        match self.registration {
+        match self.connection.registration {
             Some(incarnation) => self.start_incarnation(incarnation, term, lease),
             None => HostUpdate::Promise(term),
         }
@@ -262,7 +238,7 @@ impl Member {
         term: Term,
         longest_lease: Duration,
     ) -> HostUpdate {
-        self.reported = self.reported.max(Some(incarnation));
+        self.connection.reported = self.connection.reported.max(Some(incarnation));
         HostUpdate::StartIncarnation {
             incarnation,
             term,
@@ -288,22 +264,23 @@ impl Member {
         let mut members = roster.members.iter();
         let own = members.find(|member| member.node == self.config.node);
         let own = own.cloned();
-        let before = core::mem::replace(&mut self.roster, roster);
+        let before = core::mem::replace(&mut self.hosts.roster, roster);
         // A lower version shows a loss of data, not a removal.
-        if before.version < self.roster.version {
-            self.departed
+        if before.version < self.hosts.roster.version {
+            self.hosts
+                .departed
                 .extend(before.members.iter().map(|member| member.node));
         }
-        for member in &self.roster.members {
-            self.departed.remove(&member.node);
+        for member in &self.hosts.roster.members {
+            self.hosts.departed.remove(&member.node);
         }
         self.update_awaited_nodes();
-        self.drive_leader(Input::Members(self.roster.members.clone()), now);
-        self.registration?;
-        self.membership = match (&own, self.membership) {
+        self.drive_leader(Input::Members(self.hosts.roster.members.clone()), now);
+        self.connection.registration?;
+        self.hosts.membership = match (&own, self.hosts.membership) {
             (Some(_), _) => Membership::Member,
             // It was forgotten while it was away, or ZooKeeper has lost its record.
-            (None, Membership::Member) if !self.is_being_removed => Membership::Candidate,
+            (None, Membership::Member) if !self.followed.is_being_removed => Membership::Candidate,
             (None, Membership::Member) => {
                 self.log(Event::Removed);
                 self.resign("it was removed");
@@ -314,7 +291,7 @@ impl Member {
             (None, membership) => membership,
         };
         if own.is_none() {
-            self.roster_size = 0;
+            self.hosts.roster_size = 0;
         }
         Some(HostUpdate::Member(own))
     }
@@ -322,9 +299,9 @@ impl Member {
     /// Tells the host the number of members, if that has changed. The tick does this, so that it follows the update
     /// which has made the host a member.
     fn announce_roster_size(&mut self) {
-        let is_member = self.membership == Membership::Member;
-        let size = self.roster.members.len() as u32 * u32::from(is_member);
-        if core::mem::replace(&mut self.roster_size, size) != size && is_member {
+        let is_member = self.hosts.membership == Membership::Member;
+        let size = self.hosts.roster.members.len() as u32 * u32::from(is_member);
+        if core::mem::replace(&mut self.hosts.roster_size, size) != size && is_member {
             self.outputs
                 .push_back(Output::UpdateHost(HostUpdate::RosterSize(size)));
         }
@@ -335,16 +312,16 @@ impl Member {
         if let Some(leader) = &mut self.leader {
             leader.set_live(&live);
         }
-        self.live = live;
+        self.hosts.live = live;
         self.update_awaited_nodes();
     }
 
     /// Tells the leader which nodes may belong to a fleet that ZooKeeper has lost.
     pub(super) fn update_awaited_nodes(&mut self) {
-        let registered = self.live.iter().map(|live| live.record.node);
-        (self.departed).retain(|node| registered.clone().any(|one| one == *node));
+        let registered = self.hosts.live.iter().map(|live| live.record.node);
+        (self.hosts.departed).retain(|node| registered.clone().any(|one| one == *node));
         if let Some(leader) = &mut self.leader {
-            leader.set_awaited_nodes(registered.filter(|node| !self.departed.contains(node)));
+            leader.set_awaited_nodes(registered.filter(|node| !self.hosts.departed.contains(node)));
         }
     }
 
@@ -360,90 +337,37 @@ impl Member {
 
     /// Sets the position of this node's candidacy in the queue.
     pub fn set_queue_position(&mut self, position: QueuePosition, now: Nanos) {
-        let has_changed = position != self.candidacy.queue_position();
-        self.candidacy.set_queue_position(position);
+        let has_changed = position != self.election.candidacy.queue_position();
+        self.election.candidacy.set_queue_position(position);
         if has_changed && position == QueuePosition::Lowest {
             if !self.is_removed() {
-                self.retry = RetryPause::default();
+                self.election.retry = RetryPause::default();
             }
             self.campaign(now);
         }
     }
 
-    /// Records a message of the leader as a sign of life.
-    pub fn record_leader_message(&mut self, message: &ToNode, now: Nanos) {
-        self.record_median(message);
-        let term = match message {
-            ToNode::Propose(propose) => {
-                self.period = propose.period;
-                if self.note_message(propose.position, propose.leader) {
-                    self.is_being_removed = propose.lease.is_zero();
-                }
-                self.proposed_policy = propose.policy;
-                propose.position.term
-            }
-            ToNode::Commit(commit) => {
-                if commit.position.generation.0 > 0 {
-                    self.last_commit = Some(now);
-                    self.candidacy.record_commit();
-                }
-                if commit.may_stop {
-                    self.dismissed_in = self.dismissed_in.max(Some(commit.position.term));
-                }
-                commit.position.term
-            }
-            ToNode::CampaignRequest(request) => {
-                let position = ProposalId {
-                    term: request.term,
-                    generation: Generation(0),
-                };
-                self.note_message(position, request.leader);
-                request.term
-            }
-            ToNode::Lease(_) => return,
-        };
-        self.candidacy.record_message(term, now);
-    }
-
-    /// Notes a leader's message. Returns false if a newer one has arrived before it.
-    fn note_message(&mut self, position: ProposalId, leader: NodeId) -> bool {
-        let is_late = self.newest_message.is_some_and(|(newest, sender)| {
-            position.term < newest.term || (position < newest && leader == sender)
-        });
-        if !is_late {
-            self.newest_message = Some((position, leader));
-        }
-        !is_late
-    }
-
     /// Returns true if this node was removed from the fleet. It takes no part before its daemon restarts.
     #[must_use]
     pub fn is_removed(&self) -> bool {
-        self.membership == Membership::Removed
-    }
-
-    /// Returns true if this node has received no commit for longer than a change of the leader takes.
-    #[must_use]
-    pub fn lacks_leader(&self, now: Nanos) -> bool {
-        let timeout = self.config.timing.step_down_timeout();
-        self.last_commit.is_none_or(|at| now - at > timeout)
+        self.hosts.membership == Membership::Removed
     }
 
     /// Logs once that this node waits for a place in a full roster.
     fn log_if_waiting(&mut self) {
-        let members = &self.roster.members;
+        let members = &self.hosts.roster.members;
         let places = self.policies.active().1.fleet.max_members;
-        let is_waiting = self.registration.is_some()
-            && self.membership == Membership::Candidate
+        let is_waiting = self.connection.registration.is_some()
+            && self.hosts.membership == Membership::Candidate
             && self.policies.active().0 > PolicyVersion(0)
             && members.iter().all(|one| one.node != self.config.node)
             && usize::try_from(places).is_ok_and(|places| members.len() >= places);
-        if is_waiting && !self.is_wait_logged {
-            let runs = |node| self.live.iter().any(|live| live.record.node == node);
+        if is_waiting && !self.hosts.is_wait_logged {
+            let runs = |node| self.hosts.live.iter().any(|live| live.record.node == node);
             let absent = members.iter().filter(|one| !runs(one.node)).count();
             self.log(Event::NoPlace { places, absent });
         }
-        self.is_wait_logged = is_waiting;
+        self.hosts.is_wait_logged = is_waiting;
     }
 
     /// Returns the newest term that was read from ZooKeeper.
@@ -461,7 +385,7 @@ impl Member {
     /// Returns true if this node leads, or is between one of its terms and the next.
     #[must_use]
     pub const fn keeps_the_lead(&self) -> bool {
-        self.leader.is_some() || self.unlogged_resignation.is_some()
+        self.leader.is_some() || self.election.unlogged_resignation.is_some()
     }
 
     /// Returns the times of the protocol on this node.
@@ -473,13 +397,13 @@ impl Member {
     /// Returns the members.
     #[must_use]
     pub fn members(&self) -> &[MemberRecord] {
-        &self.roster.members
+        &self.hosts.roster.members
     }
 
     /// Returns the registered daemons.
     #[must_use]
     pub fn live(&self) -> &[LiveNode] {
-        &self.live
+        &self.hosts.live
     }
 
     /// Returns the trial of the change that waits for its confirmation.
@@ -533,7 +457,7 @@ impl Member {
     /// Requests what is due for a change on trial, if this node leads.
     fn advance_trial(&mut self, now: Nanos) {
         if self.leader.is_some()
-            && self.is_connected
+            && self.connection.is_up
             && let Some(request) = self.policies.poll_trial(now)
         {
             self.request(request);

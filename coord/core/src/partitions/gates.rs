@@ -89,12 +89,12 @@ pub(super) struct GateState {
     /// True from the time when it owns far more than its part until it owns no more than that.
     pub(super) is_shedding: bool,
     /// Its standing at the last tick; `None` unless it was live.
-    pub(super) standing: Option<Standing>,
+    pub(super) standing: Option<Eligibility>,
 }
 
 /// The properties of a live gate that decide whether it gets partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Standing {
+pub(super) struct Eligibility {
     pub(super) phase: GatePhase,
     pub(super) has_disk: bool,
     pub(super) is_sick: bool,
@@ -297,7 +297,7 @@ impl Gates {
         self.all.retain(|_, state| {
             total += u64::from(state.window_requests);
             active += u64::from(state.window_requests > 0);
-            let standing = state.is_live(timing, now).then_some(Standing {
+            let standing = state.is_live(timing, now).then_some(Eligibility {
                 phase: state.phase,
                 has_disk: state.has_disk,
                 is_sick: state.is_sick(),

@@ -10,8 +10,8 @@ use weir_model::{
     Nanos, NodeId, Term,
     message::Shared,
     partition::{
-        Gap, GateLease, GatePhase, GateReport, Heritage, HostGates, PARTITIONS, Partition, Row,
-        RowEventKind, Table, Version,
+        Gap, GateLease, GatePhase, GateReport, HostGates, PARTITIONS, Partition, Row, RowEventKind,
+        Table, TableOrigin, Version,
     },
     regions::Portion,
 };
@@ -20,7 +20,7 @@ use super::{
     accusations,
     gates::{GateState, GateView, Gates, HostFacts},
     groups,
-    heritage::{self, Offers},
+    origin::{self, Offers},
     placement::Placement,
     portion::PortionRollout,
     rows,
@@ -167,7 +167,7 @@ impl Partitions {
     fn catch_up(&mut self, report: &GateReport) -> bool {
         let both = self.table.as_mut().zip(report.last_table.as_deref());
         let Some((table, earlier)) =
-            both.filter(|(table, earlier)| heritage::is_overlooked(earlier, table))
+            both.filter(|(table, earlier)| origin::is_overlooked(earlier, table))
         else {
             return true;
         };
@@ -178,7 +178,7 @@ impl Partitions {
         let known = self.gates.all.values().map(|state| state.gate);
         let joined: BTreeSet<_> = named.chain(known).map(|gate| gate.store).collect();
         let sender = report.gate.store;
-        heritage::catch_up(table, earlier, sender, |store| joined.contains(&store));
+        origin::catch_up(table, earlier, sender, |store| joined.contains(&store));
         true
     }
 
@@ -241,14 +241,14 @@ impl Partitions {
         // Only a gate with the fleet's time is live.
         let any_gate = (self.gates.all.values()).find(|state| state.is_live(timing, now));
         let unix_s = any_gate.map_or(0, |state| state.unix_s(now));
-        let heritage = table.heritage;
+        let origin = table.origin;
         let can_send = |store| self.gates.can_send(store, timing, now);
         let is_awaited = |gap: &Gap| {
             if gap.is_second_file() {
                 return gap.holders.iter().any(|&(_, store)| can_send(store));
             }
             gap.holders.iter().any(|&(node, _)| is_member(node))
-                || heritage::is_awaited(gap, heritage, unix_s)
+                || origin::is_awaited(gap, origin, unix_s)
         };
         let next = Version {
             change: table.version.change + 1,
@@ -323,7 +323,7 @@ impl Partitions {
             let running = self.gates.all.values().filter(runs);
             let by_file: BTreeMap<_, _> = running.map(|one| (one.gate.store, one.gate)).collect();
             let holder = |store| by_file.get(&store).copied();
-            let mut table = heritage::continued(earlier, version, holder, owner, unix_s);
+            let mut table = origin::continued(earlier, version, holder, owner, unix_s);
             for ((_, row), (_, next)) in earlier.rows.iter().zip(&mut table.rows) {
                 rows::await_second_files(row, next, |store| {
                     self.gates.can_send(store, timing, now)
@@ -338,7 +338,7 @@ impl Partitions {
             gates: 1,
             has_successor: true,
             awaits_disks: !has_disk,
-            heritage: Heritage::default(),
+            origin: TableOrigin::default(),
             portion: None,
             rows: Partition::all().take(self.row_count).map(row).collect(),
         })

@@ -7,7 +7,7 @@
 //! - **Copies** (14): a row names a backup only after its owner has reported the copy as complete, and drops it
 //!   only on the owner's report or for a complete replacement (`rows.rs`).
 //! - **Gaps** (17): an owner that continues from one file also gets the other, if its gate runs (`rows.rs`).
-//! - **New fleets** (18): a leader without a table continues the one in the gates' files (`heritage.rs`).
+//! - **New fleets** (18): a leader without a table continues the one in the gates' files (`origin.rs`).
 //!
 //! - **Health** (24): a sick gate loses its partitions, and cannot drop a healthy backup (`accusations.rs`).
 //! - **Portions** (25): a lowered portion holds once no lease with an older table is left (`portion.rs`).
@@ -18,8 +18,8 @@
 mod accusations;
 mod gates;
 mod groups;
-mod heritage;
 mod leading;
+mod origin;
 mod placement;
 mod portion;
 mod rows;

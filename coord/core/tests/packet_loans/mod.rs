@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use weir_coord_core::{
     leader::{Input, PortionDelay},
-    record::EnvelopeRecord,
+    record::Register,
     timing::lease_expiry_wait_for,
 };
 use weir_model::{
@@ -232,7 +232,7 @@ impl Region {
     }
 
     /// Returns the register that a new leader would adopt.
-    fn register(&self) -> EnvelopeRecord {
+    fn register(&self) -> Register {
         let mut voter = self.world.nodes[&FIRST].clone();
         voter.handle(
             ToNode::CampaignRequest(CampaignRequest {

@@ -25,7 +25,7 @@ use crate::zookeeper::{
     origin::Origin,
     path,
     policy::{RECORD_BYTES_MAX, json},
-    store::{RequestsState, Revision, StoredExperiments, time_of_keys},
+    store::{RequestsState, StoredExperiments, ZnodeState, time_of_keys},
 };
 
 /// Maximum length of a path. A backup with a longer one is refused.
@@ -91,7 +91,7 @@ pub(super) struct Age {
 impl Default for Age {
     fn default() -> Self {
         Self {
-            changed_at_ms: Revision::MISSING.changed_at_ms(),
+            changed_at_ms: ZnodeState::MISSING.changed_at_ms(),
             is_recovered: false,
         }
     }

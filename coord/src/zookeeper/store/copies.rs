@@ -10,7 +10,7 @@ use zookeeper_client::Client;
 
 use super::{
     handle::{PATIENCE, Store},
-    revision::Revision,
+    znode_state::ZnodeState,
 };
 use crate::zookeeper::{
     link::RETRY_PAUSE,
@@ -22,8 +22,8 @@ use crate::zookeeper::{
 #[derive(Clone, Copy, Debug)]
 pub(in crate::zookeeper) struct Known {
     pub(super) document: PolicyVersion,
-    pub(super) keys: Revision,
-    pub(super) experiments: Revision,
+    pub(super) keys: ZnodeState,
+    pub(super) experiments: ZnodeState,
 }
 
 /// The [`Known`] of one node, which its mirrors update.
@@ -34,8 +34,8 @@ impl Default for Copies {
     fn default() -> Self {
         Self(Arc::new(Mutex::new(Known {
             document: PolicyVersion(0),
-            keys: Revision::MISSING,
-            experiments: Revision::MISSING,
+            keys: ZnodeState::MISSING,
+            experiments: ZnodeState::MISSING,
         })))
     }
 }

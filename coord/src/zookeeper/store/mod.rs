@@ -18,8 +18,8 @@ mod handle;
 mod keys;
 mod registrations;
 mod requests;
-mod revision;
 mod world;
+mod znode_state;
 
 pub use documents::{DocumentKind, Documents, InForce};
 pub use edition::{Edition, Mark};
@@ -28,8 +28,8 @@ pub use handle::Store;
 pub use keys::{KeySet, Keys};
 pub use registrations::{Registration, Registrations};
 pub use requests::{RequestsRevisions, RequestsState, StoredRequests};
-pub use revision::Revision;
 pub use world::{StoredWorld, WorldStore};
+pub use znode_state::ZnodeState;
 
 pub(super) use copies::Copies;
 pub(super) use experiments::catch_up;

@@ -35,7 +35,7 @@ pub(super) async fn follow<R: Row>(
     copy: watch::Sender<Snapshot<R>>,
 ) {
     let mut session = store.session();
-    let mut follower = Follower {
+    let mut follower = TableFollower {
         store,
         replica,
         copy,
@@ -56,7 +56,7 @@ pub(super) async fn follow<R: Row>(
     }
 }
 
-struct Follower<R> {
+struct TableFollower<R> {
     store: Store,
     replica: Arc<Mutex<Replica<R>>>,
     copy: watch::Sender<Snapshot<R>>,
@@ -75,7 +75,7 @@ struct Follower<R> {
     reported: FailureLog,
 }
 
-impl<R: Row> Follower<R> {
+impl<R: Row> TableFollower<R> {
     /// Collects events until a round is due.
     async fn wait_for_work(&mut self) {
         loop {

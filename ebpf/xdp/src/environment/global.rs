@@ -9,11 +9,11 @@ use core::ptr;
 use aya_ebpf::bindings::xdp_md;
 use weir_limiter::{Environment as _, KeyRequest, PacketState};
 
-use super::{Maps, Surroundings};
+use super::{Maps, KernelEnvironment};
 
-/// The surroundings of code that never looks at the packet's context, and so serves both hooks. The verifier would refuse
+/// The environment of code that never looks at the packet's context, and so serves both hooks. The verifier would refuse
 /// any use of this one.
-const WITHOUT_CONTEXT: Surroundings<*mut xdp_md> = Surroundings {
+const WITHOUT_CONTEXT: KernelEnvironment<*mut xdp_md> = KernelEnvironment {
     context: ptr::null_mut(),
 };
 

@@ -40,7 +40,7 @@ const NO_WAKEUP: u64 = aya_ebpf::bindings::BPF_RB_NO_WAKEUP as u64;
 pub(crate) struct Maps;
 
 /// The packet's context and the maps that its decision uses.
-pub(crate) struct Surroundings<C> {
+pub(crate) struct KernelEnvironment<C> {
     /// The context of the packet.
     pub(crate) context: C,
 }
@@ -59,7 +59,7 @@ impl KeyTable for Maps {
     }
 }
 
-impl<C> Clock for Surroundings<C> {
+impl<C> Clock for KernelEnvironment<C> {
     #[inline(always)]
     fn now(&self) -> u64 {
         now()
@@ -76,7 +76,7 @@ impl<C> Clock for Surroundings<C> {
     }
 }
 
-impl<C: Context> Environment for Surroundings<C> {
+impl<C: Context> Environment for KernelEnvironment<C> {
     type Keys = Maps;
 
     #[inline(always)]
@@ -349,13 +349,13 @@ impl<C: Context> Environment for Surroundings<C> {
             state: *mut PacketState,
         }
         /// Called by the kernel for each turn. A result of 0 continues.
-        unsafe extern "C" fn turn<C: Copy, T: Turn<Surroundings<C>>>(
+        unsafe extern "C" fn turn<C: Copy, T: Turn<KernelEnvironment<C>>>(
             number: u32,
             arguments: *mut Arguments<C>,
         ) -> i64 {
             // SAFETY: what `repeat` hands over, which nobody else uses meanwhile.
             let (context, state) = unsafe { ((*arguments).context, &mut *(*arguments).state) };
-            i64::from(!T::take(&Surroundings { context }, state, number))
+            i64::from(!T::take(&KernelEnvironment { context }, state, number))
         }
         let mut arguments = Arguments {
             context: self.context,

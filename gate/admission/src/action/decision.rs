@@ -13,7 +13,7 @@ use super::fields::{Field, WITH_LIMITS, switch};
 use crate::{
     limit::Rule,
     reason::Reason,
-    standing::{Standing, standard_headers},
+    standing::{CounterState, standard_headers},
     step::refusal_of,
     tickets::Ticket,
 };
@@ -211,7 +211,7 @@ impl Finding {
         self.rule.delay(self.allowance, &self.outcome)
     }
 
-    pub(super) fn standing(&self, is_counted: bool) -> Standing<'_> {
+    pub(super) fn standing(&self, is_counted: bool) -> CounterState<'_> {
         self.rule
             .standing(self.allowance, self.part, &self.outcome, is_counted)
     }

@@ -141,7 +141,7 @@ impl Meter {
             growth,
             ..
         } = &mut *self.0;
-        if let Limit::Quota { quota, .. } = charge.undealt().limit
+        if let Limit::Quota { quota, .. } = charge.whole().limit
             && tariff.is_for_models()
         {
             let Some(bytes) = prompt.declared_bytes else {

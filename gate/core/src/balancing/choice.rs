@@ -3,7 +3,7 @@
 use core::{ptr, time::Duration};
 
 use super::{
-    health::{Health, Standing},
+    health::{EndpointHealth, Health},
     rendezvous::Score,
 };
 
@@ -71,17 +71,21 @@ impl<'a, E: Candidate> Choice<'a, E> {
         self.in_best_standing(|standing| self.with(standing).max_by_key(score))
     }
 
-    fn in_best_standing(&self, choose: impl Fn(Standing) -> Option<&'a E>) -> Option<&'a E> {
-        let is_down = |endpoint: &E| endpoint.as_ref().standing(self.now) == Standing::Down;
+    fn in_best_standing(&self, choose: impl Fn(EndpointHealth) -> Option<&'a E>) -> Option<&'a E> {
+        let is_down = |endpoint: &E| endpoint.as_ref().standing(self.now) == EndpointHealth::Down;
         let is_open = || self.fails_open && self.endpoints.iter().all(is_down);
-        [Standing::Healthy, Standing::Ejected, Standing::Down]
-            .into_iter()
-            .filter(|standing| *standing != Standing::Down || is_open())
-            .find_map(choose)
+        [
+            EndpointHealth::Healthy,
+            EndpointHealth::Ejected,
+            EndpointHealth::Down,
+        ]
+        .into_iter()
+        .filter(|standing| *standing != EndpointHealth::Down || is_open())
+        .find_map(choose)
     }
 
     /// Returns the endpoints with a standing that the request has not tried.
-    fn with(&self, standing: Standing) -> impl Iterator<Item = &'a E> + Clone {
+    fn with(&self, standing: EndpointHealth) -> impl Iterator<Item = &'a E> + Clone {
         self.endpoints.iter().filter(move |endpoint| {
             let health = endpoint.as_ref();
             let is_tried = self.except.is_some_and(|tried| ptr::eq(health, tried));

@@ -25,7 +25,7 @@ const FIRST_WEIGHT: u64 = 10;
 
 /// The standing of an endpoint, from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Standing {
+pub enum EndpointHealth {
     /// It gets requests.
     Healthy,
     /// Its answers failed. It gets requests only if no endpoint is healthy.
@@ -62,13 +62,13 @@ impl Health {
 
     /// Returns its standing.
     #[must_use]
-    pub fn standing(&self, now: Duration) -> Standing {
+    pub fn standing(&self, now: Duration) -> EndpointHealth {
         if self.is_down.load(Relaxed) {
-            Standing::Down
+            EndpointHealth::Down
         } else if self.is_ejected(now) {
-            Standing::Ejected
+            EndpointHealth::Ejected
         } else {
-            Standing::Healthy
+            EndpointHealth::Healthy
         }
     }
 

@@ -9,4 +9,4 @@ mod rendezvous;
 
 pub use budget::RetryBudget;
 pub use choice::{Candidate, Choice};
-pub use health::{EJECTION_TIME, Health, SLOW_START, Standing, record_answer};
+pub use health::{EJECTION_TIME, EndpointHealth, Health, SLOW_START, record_answer};

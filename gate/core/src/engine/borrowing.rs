@@ -7,9 +7,9 @@ use super::{charging::Local, detached::Scope, state::Engine};
 use crate::{
     calls::{Grant, Purpose, Reply},
     counter::Excess,
-    errand::{Demand, Errand, RegionId},
     fleet::EngineState,
     limit::{Charge, Outcome, Remote, Verdict},
+    loan_role::{Demand, LoanRole, RegionId},
     message::{Answer, Block},
     peer::Pending,
     regions::{
@@ -56,7 +56,7 @@ impl Engine {
     #[must_use]
     pub fn largest_part(&self, charge: Charge) -> u32 {
         let others = self.regions.neighbours.iter();
-        let parts = others.map(|other| charge.undealt().part_of(other.region.places));
+        let parts = others.map(|other| charge.whole().part_of(other.region.places));
         parts.fold(charge.limit.size(), u32::max)
     }
 
@@ -132,8 +132,8 @@ impl Engine {
     pub(super) fn decide_worldwide(&mut self, id: u64, mut pending: Pending, now: Time) -> Local {
         let ask = pending.ask;
         let Some(holding) = self.holding(ask.charge, now) else {
-            return match ask.errand {
-                Errand::Foreign(..) => Local::unavailable(ask.charge),
+            return match ask.loan_role {
+                LoanRole::Foreign(..) => Local::unavailable(ask.charge),
                 _ => self.decide_locally(id, pending, now),
             };
         };
@@ -141,7 +141,7 @@ impl Engine {
         if let Some(decided) = self.guard_quota(id, pending, &holding, now) {
             return decided;
         }
-        if let Errand::Foreign(region, demand) = ask.errand {
+        if let LoanRole::Foreign(region, demand) = ask.loan_role {
             return self.lend((id, pending), (region, demand), holding, now);
         }
         if ask.charge.clearing.is_some() {
@@ -154,7 +154,7 @@ impl Engine {
             match answer.outcome.verdict {
                 Verdict::Within | Verdict::Over
                     if ask.charge.hits == 0
-                        && matches!(ask.errand, Errand::MayWait)
+                        && matches!(ask.loan_role, LoanRole::MayWait)
                         && survey.is_incomplete() =>
                 {
                     answer.outcome.remote = Remote::Unreachable;
@@ -167,7 +167,7 @@ impl Engine {
                 _ => {}
             }
         }
-        if ask.charge.hits > 0 && !matches!(ask.errand, Errand::HasWaited(_)) {
+        if ask.charge.hits > 0 && !matches!(ask.loan_role, LoanRole::HasWaited(_)) {
             self.top_up(ask.charge, now);
         }
         decided
@@ -259,7 +259,7 @@ impl Engine {
     ) {
         let account = self.regions.accounts.open(holding);
         account.note_call(region, take.charge.tokens(), holding, now.monotonic);
-        let purpose = Purpose::Ask(take.charge.undealt(), demand);
+        let purpose = Purpose::Ask(take.charge.whole(), demand);
         let open = OpenCall {
             sent_at: now.monotonic,
             subject: Subject::Take(Box::new(take)),
@@ -459,7 +459,7 @@ impl Engine {
     /// Returns tokens that a call has asked for at `sent_at`, less what the whole rate has refilled since.
     fn return_unused(&mut self, charge: Charge, mut block: Block, sent_at: Duration, now: Time) {
         // The lender ages the refund of a strict bucket itself.
-        if let Some(interval) = charge.undealt().limit.refill_time(1)
+        if let Some(interval) = charge.whole().limit.refill_time(1)
             && !charge.is_strict
         {
             let refilled = nanos(now.monotonic.saturating_sub(sent_at)) / nanos(interval);
@@ -494,7 +494,7 @@ impl Engine {
         {
             account.note_refund(region, block.tokens);
         }
-        let purpose = Purpose::Refund(charge.with_hits(0).undealt(), block);
+        let purpose = Purpose::Refund(charge.with_hits(0).whole(), block);
         (self.regions.neighbours).call(region, purpose, None, &mut self.links);
     }
 

@@ -10,10 +10,10 @@ use crate::{
     counter::Excess,
     crowding::Room,
     deciding,
-    errand::Errand,
     fleet::{EngineState, Fleet},
     limit::{Charge, Clearing, Outcome, Receipt, Remote, Verdict},
     links::{MAX_HOPS, Output, Ticket},
+    loan_role::LoanRole,
     message::{Answer, Ask, Block, Message},
     peer::{Origin, Pending},
     recent::Plan,
@@ -182,7 +182,7 @@ impl Engine {
         self.last_id += 1;
         let mut ask = Ask::new(charge.scoped());
         if charge.is_in_world() {
-            ask.errand = Errand::MayWait;
+            ask.loan_role = LoanRole::MayWait;
         }
         if charge.limit.is_slots() {
             ask.charge = ask.charge.with_hits(charge.hits.clamp(0, 1));
@@ -198,7 +198,7 @@ impl Engine {
     pub(super) fn relay(&mut self, from: GateId, id: u64, ask: Ask, now: Time) {
         self.last_id += 1;
         let mut pending = Pending::new(ask, Origin::Relay(from, id), now.monotonic);
-        if let Errand::HasWaited(waited_ms) = ask.errand {
+        if let LoanRole::HasWaited(waited_ms) = ask.loan_role {
             let waited = Duration::from_millis(waited_ms.into());
             pending.asked_at = now.monotonic.saturating_sub(waited);
         }
@@ -240,7 +240,7 @@ impl Engine {
         let ask @ Ask { charge, .. } = pending.ask;
         // Loans between regions need a lease.
         if charge.is_strict
-            || matches!(ask.errand, Errand::Foreign(..))
+            || matches!(ask.loan_role, LoanRole::Foreign(..))
             || !(self.ownership).counts_elastic(charge.key.partition(), self.links.me)
         {
             return Local::NotOwner;
@@ -257,7 +257,7 @@ impl Engine {
             let lent = answer.block.map_or(0, |block| block.tokens);
             let counted = charge.with_hits(charge.hits.saturating_add(lent.into()));
             self.counts.uncopied.charge(counted, Excess::Counted, now);
-        } else if verdict == Verdict::Over && !charge.undealt().exceeds(before) {
+        } else if verdict == Verdict::Over && !charge.whole().exceeds(before) {
             // Other regions may have the tokens.
             if charge.limit.is_window() {
                 answer.outcome = Outcome::unavailable(charge);

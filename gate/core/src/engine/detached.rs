@@ -196,7 +196,7 @@ impl Engine {
             State::Foreign { recent, tick }
         };
         let ends_at = match &self.ownership {
-            Ownership::Members(members) => members.barrier.trusts_rows_until(),
+            Ownership::Leaderless(members) => members.barrier.trusts_rows_until(),
             Ownership::Fleet(fleet) => fleet.lease_end(),
         };
         Some(Detached {

@@ -5,9 +5,9 @@ use core::time::Duration;
 use super::{charging::Local, detached::Scope, state::Engine};
 use crate::{
     calls::{Call, Caller, Grant, Purpose, Reply},
-    errand::{Demand, Errand, RegionId},
     limit::{Charge, Limit, Remote, Sharing, Verdict},
     links::Output,
+    loan_role::{Demand, LoanRole, RegionId},
     message::{Answer, Ask, Block},
     peer::{Origin, Pending},
     regions::{Holding, OtherRegion, THOUSANDTHS},
@@ -53,16 +53,16 @@ impl Engine {
             Purpose::Ping => self.links.outputs.push(refusal),
             Purpose::Refund(charge, mut block) => {
                 block.receipt.region = None;
-                if let Some(charge) = self.dealt_here(charge.with_hits(0), now) {
+                if let Some(charge) = self.apportioned_here(charge.with_hits(0), now) {
                     self.give_back(charge, block, 0, now);
                 }
             }
             Purpose::Ask(charge, demand) => {
-                let Some(charge) = self.dealt_here(charge, now) else {
+                let Some(charge) = self.apportioned_here(charge, now) else {
                     return self.links.outputs.push(refusal);
                 };
                 let ask = Ask {
-                    errand: Errand::Foreign(region, demand),
+                    loan_role: LoanRole::Foreign(region, demand),
                     ..Ask::new(charge)
                 };
                 self.last_id += 1;
@@ -73,7 +73,7 @@ impl Engine {
     }
 
     /// Returns another region's charge with this region's numbers; `None` unless it can only take tokens of this world.
-    fn dealt_here(&self, mut charge: Charge, now: Time) -> Option<Charge> {
+    fn apportioned_here(&self, mut charge: Charge, now: Time) -> Option<Charge> {
         let is_whole =
             matches!(charge.sharing, Sharing::World { whole, .. } if whole == charge.limit.size());
         let is_lendable = matches!(charge.limit, Limit::Bucket { .. } | Limit::Quota { .. });

@@ -7,9 +7,9 @@ use super::{borrowing::has_time, charging::Local, state::Engine};
 use crate::{
     calls::Purpose,
     deciding,
-    errand::Notice,
     fleet::EngineState,
     limit::{Charge, Limit, Outcome, Remote, Verdict},
+    loan_role::Notice,
     peer::Pending,
     regions::{Ceilings, Finding, Holding, OpenCall, Raised, Subject, ceilings},
     rules::Mutation,

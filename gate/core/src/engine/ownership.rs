@@ -5,12 +5,12 @@ use core::{num::NonZeroU32, time::Duration};
 
 use weir_model::partition::{GateId, GatePhase, Partition};
 
-use crate::{fleet::Fleet, links::Links, members::Members, owners::Phase};
+use crate::{fleet::Fleet, leaderless::Leaderless, links::Links, owners::Phase};
 
 #[derive(Debug)]
 pub(super) enum Ownership {
     /// By rendezvous order among the servers that reach each other, without leases.
-    Members(Box<Members>),
+    Leaderless(Box<Leaderless>),
     /// By the table of a fleet's leader.
     Fleet(Box<Fleet>),
 }
@@ -18,7 +18,7 @@ pub(super) enum Ownership {
 impl Ownership {
     pub(super) fn owns(&self, partition: Partition, now: Duration) -> bool {
         match self {
-            Self::Members(members) => members.owns(partition),
+            Self::Leaderless(members) => members.owns(partition),
             Self::Fleet(fleet) => fleet.owns(partition, now),
         }
     }
@@ -26,7 +26,7 @@ impl Ownership {
     /// Returns true if the server `me` counts the elastic limits of a partition.
     pub(super) fn counts_elastic(&self, partition: Partition, me: GateId) -> bool {
         match self {
-            Self::Members(members) => members.owns(partition),
+            Self::Leaderless(members) => members.owns(partition),
             Self::Fleet(fleet) => fleet.counts_elastic(partition, me),
         }
     }
@@ -45,7 +45,7 @@ impl Ownership {
     /// Returns the epoch of a partition, whoever owns it.
     pub(super) fn epoch(&self, partition: Partition) -> u64 {
         match self {
-            Self::Members(members) => members.epoch(partition),
+            Self::Leaderless(members) => members.epoch(partition),
             Self::Fleet(fleet) => fleet.epoch(partition),
         }
     }
@@ -53,7 +53,7 @@ impl Ownership {
     /// Returns the other server that receives a partition's messages, if it has a link.
     pub(super) fn route(&self, partition: Partition, links: &Links) -> Option<GateId> {
         match self {
-            Self::Members(members) => members.route(partition, links),
+            Self::Leaderless(members) => members.route(partition, links),
             Self::Fleet(fleet) => fleet.route(partition, links),
         }
     }
@@ -61,7 +61,7 @@ impl Ownership {
     /// Returns the number of servers between which a limit without an owner is divided.
     pub(super) fn servers(&self, links: &Links) -> NonZeroU32 {
         match self {
-            Self::Members(_) => {
+            Self::Leaderless(_) => {
                 NonZeroU32::MIN.saturating_add(u32::try_from(links.peers.len()).unwrap_or(u32::MAX))
             }
             Self::Fleet(fleet) => fleet.gates(),
@@ -70,36 +70,36 @@ impl Ownership {
 
     pub(super) fn phase(&self) -> Phase {
         match self {
-            Self::Members(members) => members.phase(),
+            Self::Leaderless(members) => members.phase(),
             Self::Fleet(fleet) if fleet.phase == GatePhase::Serving => Phase::Active,
             Self::Fleet(_) => Phase::Leaving,
         }
     }
 
-    pub(super) fn members(&self) -> Option<&Members> {
+    pub(super) fn members(&self) -> Option<&Leaderless> {
         match self {
-            Self::Members(members) => Some(members),
+            Self::Leaderless(members) => Some(members),
             Self::Fleet(_) => None,
         }
     }
 
-    pub(super) fn members_mut(&mut self) -> Option<&mut Members> {
+    pub(super) fn members_mut(&mut self) -> Option<&mut Leaderless> {
         match self {
-            Self::Members(members) => Some(members),
+            Self::Leaderless(members) => Some(members),
             Self::Fleet(_) => None,
         }
     }
 
     pub(super) fn fleet(&self) -> Option<&Fleet> {
         match self {
-            Self::Members(_) => None,
+            Self::Leaderless(_) => None,
             Self::Fleet(fleet) => Some(fleet),
         }
     }
 
     pub(super) fn fleet_mut(&mut self) -> Option<&mut Fleet> {
         match self {
-            Self::Members(_) => None,
+            Self::Leaderless(_) => None,
             Self::Fleet(fleet) => Some(fleet),
         }
     }

@@ -19,13 +19,13 @@ use crate::{
     counts::Counts,
     fleet::{EngineState, Fleet},
     key::Key,
+    leaderless::Leaderless,
     links::{Links, MAX_HOPS, Output},
-    members::Members,
     message::{Answer, MAX_COUNTERS_PER_MESSAGE, Message, Record, RecordKind, Recovered},
     owners::Phase,
     peer::{Origin, Peer},
     reach::Reach,
-    readiness::{Handicap, Readiness},
+    readiness::{Impairment, Readiness},
     recent::Recent,
     regions::Regions,
     rules::Mutation,
@@ -66,6 +66,19 @@ pub struct Statistics {
 }
 
 /// The counters of one server, and its part of the protocol between servers.
+///
+/// A shell makes these calls:
+///
+/// 1. At the start: [`new`](Self::new) without a leader, or [`in_fleet`](Self::in_fleet), and then
+///    [`restore`](Self::restore) with the counters of its file.
+/// 2. For each request: [`charge`](Self::charge), which decides at once or names the owner to ask. A [`Detached`]
+///    partition decides most elastic charges without this type.
+/// 3. For each other server: [`link`](Self::link), [`receive`](Self::receive) for each message, and
+///    [`unlink`](Self::unlink).
+/// 4. With each [`TICK`](crate::TICK): [`tick`](Self::tick). In a fleet, [`report`](Self::report) goes to the node, and its reply to
+///    [`accept_lease`](Self::accept_lease).
+/// 5. Around each write of its file: [`begin_write`](Self::begin_write) and [`end_write`](Self::end_write).
+/// 6. After each call: [`outputs`](Self::outputs), which it performs in their order.
 #[derive(Debug)]
 pub struct Engine {
     pub(super) ownership: Ownership,
@@ -91,7 +104,7 @@ impl Engine {
     /// counters, and all limits together twice as many.
     #[must_use]
     pub fn new(me: GateId, max_keys: usize) -> Self {
-        let ownership = Ownership::Members(Box::new(Members::new(me, max_keys)));
+        let ownership = Ownership::Leaderless(Box::new(Leaderless::new(me, max_keys)));
         Self::empty(me, max_keys, ownership, Table::new(max_keys))
     }
 
@@ -173,7 +186,7 @@ impl Engine {
             ) => self.give_back(charge, block, hops, now),
             (Message::Slots { slots, hops }, _) => self.renew_slots(slots, hops, now),
             (Message::Status { has_lease, .. }, Ownership::Fleet(_)) => peer.note_status(has_lease),
-            (Message::Status { phase, rows, .. }, Ownership::Members(members)) => {
+            (Message::Status { phase, rows, .. }, Ownership::Leaderless(members)) => {
                 if members.accept_status(from, phase, &rows) {
                     self.settle_owners(now);
                 }
@@ -183,7 +196,7 @@ impl Engine {
                     counters,
                     hand_over: Some((partition, row)),
                 },
-                Ownership::Members(members),
+                Ownership::Leaderless(members),
             ) => {
                 members.accept_hand_over(from, partition, row, &mut self.links);
                 self.add_counters(counters, now);
@@ -230,7 +243,7 @@ impl Engine {
         self.unlink(member, now);
         self.links.peers.insert(member, peer);
         match &mut self.ownership {
-            Ownership::Members(members) => members.link(member, &mut self.links),
+            Ownership::Leaderless(members) => members.link(member, &mut self.links),
             Ownership::Fleet(fleet) => {
                 let (phase, rows) = (Phase::Active, Vec::new());
                 let has_lease = fleet.has_lease(now.monotonic);
@@ -265,7 +278,7 @@ impl Engine {
             return;
         };
         match &mut self.ownership {
-            Ownership::Members(members) => members.unlink(member, &mut self.links),
+            Ownership::Leaderless(members) => members.unlink(member, &mut self.links),
             Ownership::Fleet(fleet) => fleet.unlink(
                 member,
                 EngineState::new(&mut self.counts, &mut self.links, now),
@@ -294,7 +307,7 @@ impl Engine {
     /// without a row starts empty. A gate of a fleet is active from the start.
     pub fn enter(&mut self, phase: Phase, now: Time) {
         match &mut self.ownership {
-            Ownership::Members(members) => members.enter(phase, self.changes.is_tracked()),
+            Ownership::Leaderless(members) => members.enter(phase, self.changes.is_tracked()),
             Ownership::Fleet(fleet)
                 if phase == Phase::Leaving && fleet.phase == GatePhase::Serving =>
             {
@@ -314,7 +327,7 @@ impl Engine {
                 && self.ownership.route(partition, &self.links).is_some()
         };
         let has_handed_over = match &self.ownership {
-            Ownership::Members(members) => members.has_left(&self.links, now.monotonic),
+            Ownership::Leaderless(members) => members.has_left(&self.links, now.monotonic),
             Ownership::Fleet(fleet) => fleet.has_left(self.links.me, now.monotonic),
         };
         has_handed_over
@@ -532,7 +545,7 @@ impl Engine {
     pub(super) fn note_unsent_change(&mut self, key: Key) {
         match &mut self.ownership {
             Ownership::Fleet(fleet) => fleet.note_change(key),
-            Ownership::Members(members) => {
+            Ownership::Leaderless(members) => {
                 members.backups.note_change(key);
                 self.changes.note(key);
             }
@@ -758,8 +771,9 @@ impl Engine {
 
     /// Returns the reason why this gate serves worse than the others, if there is one.
     #[must_use]
-    pub fn handicap(&self, now: Time) -> Option<Handicap> {
-        self.readiness.handicap(self.has_lease(now), now.monotonic)
+    pub fn impairment(&self, now: Time) -> Option<Impairment> {
+        self.readiness
+            .impairment(self.has_lease(now), now.monotonic)
     }
 
     /// Returns false while writes fail or hang.

@@ -23,8 +23,8 @@ use super::{
     unleased::{self, Followed},
 };
 use crate::{
+    apportioning,
     counts::Counts,
-    dealing,
     key::Key,
     limit::{Charge, Outcome, Sharing},
     links::{COPY_BUDGET, Links, Output},
@@ -343,7 +343,7 @@ impl Fleet {
     #[inline]
     pub(crate) fn confine(&self, charge: &mut Charge, counts: &Counts, now: Time) -> bool {
         let portion = self.lease.table.portion.as_deref();
-        portion.is_none_or(|portion| dealing::confine(charge, portion, counts.of(charge), now))
+        portion.is_none_or(|portion| apportioning::confine(charge, portion, counts.of(charge), now))
     }
 
     pub(crate) const fn is_in_world(&self) -> bool {

@@ -10,8 +10,8 @@ use super::{
 };
 use crate::{
     calls::Grant,
-    errand::{Notice, RegionId},
     limit::Receipt,
+    loan_role::{Notice, RegionId},
     message::Block,
 };
 

@@ -12,7 +12,7 @@ use super::{
     neighbours::{Neighbour, Neighbours},
     planning::MAX_ESTIMATE_AGE,
 };
-use crate::errand::{Notice, RegionId};
+use crate::loan_role::{Notice, RegionId};
 
 /// Maximum number of rounds that the requests of one [`ROUND_PERIOD`] start. Without a further one, a request is undecided.
 const MAX_ROUNDS: u8 = 4;

@@ -3,8 +3,8 @@
 use core::time::Duration;
 
 use crate::{
-    errand::{Demand, Notice},
     limit::{Charge, Limit},
+    loan_role::{Demand, Notice},
     table::Table,
     time::Time,
     window::Window,
@@ -42,7 +42,7 @@ impl Holding {
         Self {
             own,
             unix: now.unix,
-            whole: charge.undealt(),
+            whole: charge.whole(),
             tokens: i64::from(own.limit.size()).saturating_sub_unsigned(outcome.before),
             lack: lack.try_into().unwrap_or(u32::MAX),
             window_end_s: match is_window {

@@ -42,7 +42,7 @@ pub use self::{
     neighbours::{MAX_OPEN_CALLS, OtherRegion},
     notices::MAX_NOTICES,
 };
-use crate::{calls::Caller, errand::RegionId, key::Key, peer::Pending};
+use crate::{calls::Caller, key::Key, loan_role::RegionId, peer::Pending};
 
 /// The time after which a call counts as lost, a silent region as empty, and a waiting request is refused.
 pub const REGION_TIMEOUT: Duration = Duration::from_millis(900);

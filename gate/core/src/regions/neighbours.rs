@@ -8,10 +8,10 @@ use weir_model::regions::Places;
 use super::REGION_TIMEOUT;
 use crate::{
     calls::{Call, Purpose},
-    errand::{Demand, RegionId},
     key::Key,
     limit::{Charge, Outcome},
     links::{Links, Output},
+    loan_role::{Demand, RegionId},
     peer::Pending,
 };
 
@@ -30,7 +30,7 @@ const PING_PERIOD: Duration = Duration::from_millis(250);
 pub struct OtherRegion {
     /// Its identity.
     pub id: RegionId,
-    /// Its places in the record. They only serve for estimates, since each region deals for itself.
+    /// Its places in the record. They only serve for estimates, since each region computes its own part.
     pub places: Places,
 }
 

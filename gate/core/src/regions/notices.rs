@@ -5,9 +5,9 @@ use core::time::Duration;
 
 use super::{ceilings, holding::Holding, neighbours::OtherRegion};
 use crate::{
-    errand::{Demand, Notice, RegionId},
     key::Key,
     limit::Charge,
+    loan_role::{Demand, Notice, RegionId},
     time::Time,
 };
 

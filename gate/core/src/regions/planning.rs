@@ -9,7 +9,7 @@ use super::{
     neighbours::{Neighbours, OtherRegion},
 };
 use crate::{
-    errand::{Demand, RegionId},
+    loan_role::{Demand, RegionId},
     time::TICK,
 };
 

@@ -1,7 +1,7 @@
 //! Detached partitions change no outcome.
 
 use proptest::{collection::vec, prelude::*, test_runner::RngSeed};
-use weir_gate_core::{Ask, Errand, GateId, Message, Output, Partition, Scope};
+use weir_gate_core::{Ask, GateId, LoanRole, Message, Output, Partition, Scope};
 
 use super::{
     at_ms, bucket, decide, hit,
@@ -73,7 +73,7 @@ fn a_broken_link_repeats_no_relayed_request() {
         reads_copy: false,
         wanted: 0,
         slot: 0,
-        errand: Errand::Local,
+        loan_role: LoanRole::Local,
         hops: 1,
     };
     engine.link(CALLER, at_ms(0));

@@ -1,8 +1,8 @@
 //! Tests of the engine: one server, and properties. The simulator has those of several servers.
 
 mod alone;
+mod apportioning;
 mod calendars;
-mod dealing;
 mod detached;
 mod gateway;
 mod pair;

@@ -17,7 +17,7 @@ fn ask(engine: &mut Engine, charge: Charge, wanted: u32, now: Time) -> (u64, Opt
         reads_copy: false,
         wanted,
         slot: 0,
-        errand: weir_gate_core::Errand::Local,
+        loan_role: weir_gate_core::LoanRole::Local,
         hops: 1,
     };
     engine.receive(PEER, Message::Ask { id: 1, ask }, now);

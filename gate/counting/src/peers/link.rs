@@ -30,7 +30,7 @@ use weir_tls::{Bounds, Expected, Security, explain};
 use super::{
     hub::{Hub, LinkId, Partner},
     outbox::{Frames, Outbox},
-    standing::{Proof, Standing},
+    standing::{PeerAccess, Proof},
     tunnel, wire,
 };
 use crate::protection::Protection;
@@ -70,7 +70,7 @@ pub(crate) struct Greeting {
 }
 
 /// Returns the identity of the server that greets with `number`. With the host of a gate's own certificate in it,
-/// no gate can pose as the owner or the backup on another host. [`Standing`] does that for the certificates of nodes.
+/// no gate can pose as the owner or the backup on another host. [`PeerAccess`] does that for the certificates of nodes.
 pub(crate) fn gate_id(number: u64, certified: Option<NodeId>) -> GateId {
     let Some(host) = certified else {
         return GateId(number);
@@ -105,7 +105,7 @@ pub(crate) struct Links {
     /// The address of a listed server's own port.
     listening: Option<SocketAddr>,
     /// The conditions for the links of a fleet.
-    standing: Option<Standing>,
+    standing: Option<PeerAccess>,
 }
 
 /// The service of a port, with the protection under which it has accepted its connections.
@@ -127,7 +127,7 @@ impl Links {
     }
 
     /// Returns links that end when they lose their standing in the fleet.
-    pub(crate) fn within(self, standing: Standing) -> Self {
+    pub(crate) fn within(self, standing: PeerAccess) -> Self {
         let standing = Some(standing);
         Self { standing, ..self }
     }

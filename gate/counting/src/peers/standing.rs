@@ -24,12 +24,12 @@ pub(super) struct Proof {
 
 /// The present protection, and the gates of the table.
 #[derive(Clone)]
-pub(crate) struct Standing {
+pub(crate) struct PeerAccess {
     pub(crate) protection: watch::Receiver<Protection>,
     pub(crate) named: watch::Receiver<Named>,
 }
 
-impl Standing {
+impl PeerAccess {
     /// Returns the reason why a link may not be used now.
     pub(super) fn objection(&self, member: GateId, proof: &Proof) -> Option<&'static str> {
         let Some(host) = proof.host else {

@@ -17,7 +17,7 @@ use weir_proto::{
     partitions::{decode_partition, decode_version, encode_version, whole_table},
 };
 
-use self::regions::{decode_errand, decode_region, encode_errand, encode_region};
+use self::regions::{decode_loan_role, decode_region, encode_loan_role, encode_region};
 use crate::records::{decode_counter, decode_records, encode_counter, encode_records, required};
 
 pub(super) fn encode(message: Message) -> Frame {
@@ -45,7 +45,7 @@ pub(super) fn encode(message: Message) -> Frame {
             wanted: ask.wanted,
             slot: ask.slot,
             hops: ask.hops.into(),
-            errand: encode_errand(ask.errand),
+            loan_role: encode_loan_role(ask.loan_role),
         }),
         Message::Answer { id, answer } => Kind::Answer(v1::Answer {
             id,
@@ -126,7 +126,7 @@ pub(super) fn decode(frame: Frame) -> Result<Option<Message>, WireError> {
                 wanted: ask.wanted,
                 slot: ask.slot,
                 hops: byte(ask.hops, "Ask.hops")?,
-                errand: decode_errand(ask.errand)?,
+                loan_role: decode_loan_role(ask.loan_role)?,
             },
         },
         Some(Kind::Answer(answer)) => Message::Answer {

@@ -5,12 +5,12 @@
 
 pub(crate) mod allowance;
 pub(crate) mod arrival;
+pub(crate) mod backlog;
 pub(crate) mod budget;
 mod download;
 pub(crate) mod heads;
 mod inbox;
 pub(crate) mod intake;
-pub(crate) mod ration;
 pub(crate) mod send;
 
 use std::{

@@ -17,7 +17,7 @@ use super::{
     state::Exchange,
 };
 use crate::{
-    body::{Inbound, Incomplete, allowance::SMALL_BYTES, ration::Ration},
+    body::{Inbound, Incomplete, allowance::SMALL_BYTES, backlog::Backlog},
     cause::Cause,
     grpc,
     upstream::{pool::Lease, service::AttemptResult, upload::UploadError},
@@ -70,8 +70,8 @@ type Next = Option<Result<Frame<Bytes>, Incomplete>>;
 /// The body of a response. Its end waits until all earlier parts are sent and the request's slots are free.
 pub(crate) struct Answer {
     content: Content,
-    ration: Ration,
-    /// True while the body waits for a part that the ration has allowed. It must be polled until that arrives, since its
+    backlog: Backlog,
+    /// True while the body waits for a part that the backlog has allowed. It must be polled until that arrives, since its
     /// reader does the work of the connection, which may include an upload.
     awaits_part: bool,
     /// `None` after [`Self::take_tunnel`].
@@ -92,7 +92,7 @@ impl Answer {
     pub(super) fn new(content: Content, exchange: Box<Exchange>, is_bodiless: bool) -> Self {
         let mut answer = Self {
             content,
-            ration: Ration::default(),
+            backlog: Backlog::default(),
             awaits_part: false,
             exchange: Some(exchange),
             ending: None,
@@ -124,7 +124,7 @@ impl Answer {
 
     /// Waits until the parts that the body has returned are sent.
     pub(crate) fn poll_sent(&self, cx: &Context<'_>) -> Poll<()> {
-        self.ration.poll_sent(cx)
+        self.backlog.poll_sent(cx)
     }
 
     /// Waits until the client may receive the frame that the body has returned last, or the head if there was none.
@@ -138,7 +138,7 @@ impl Answer {
 
     fn poll_release(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if !matches!(self.content, Content::CutOff(..)) {
-            ready!(self.ration.poll_sent(cx));
+            ready!(self.backlog.poll_sent(cx));
         }
         if let Some(exchange) = &mut self.exchange {
             ready!(self.release.poll(&mut exchange.pass, cx));
@@ -166,7 +166,7 @@ impl Answer {
             part.truncate(part.len() - 1);
         }
         let budget = exchange.client.worker.budget();
-        self.ration
+        self.backlog
             .issue(part, is_last || self.owes_release, budget)
     }
 
@@ -256,7 +256,7 @@ impl Answer {
             _ => return Poll::Ready(None),
         };
         if !self.awaits_part {
-            ready!(self.ration.poll_room(exchange.client.worker.budget(), cx));
+            ready!(self.backlog.poll_room(exchange.client.worker.budget(), cx));
         }
         let polled = Pin::new(&mut *body).poll_frame(cx);
         self.awaits_part = polled.is_pending();

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed, time::Instant}
 
 use serde::Serialize;
 use weir_admission::Shortfall;
-use weir_gate_core::balancing::{Candidate as _, Standing};
+use weir_gate_core::balancing::{Candidate as _, EndpointHealth};
 use weir_model::requests::Route;
 
 use crate::{
@@ -153,9 +153,9 @@ impl ServiceSnapshot {
             name: member.target.endpoint.resolved_name().map(str::to_owned),
             weight: member.weight(),
             standing: match member.target.health.standing(now) {
-                Standing::Healthy => "healthy",
-                Standing::Ejected => "ejected",
-                Standing::Down => "down",
+                EndpointHealth::Healthy => "healthy",
+                EndpointHealth::Ejected => "ejected",
+                EndpointHealth::Down => "down",
             },
             failure: member.target.failure(now),
             in_flight: member.target.health.in_flight(),

@@ -13,7 +13,7 @@ use arc_swap::ArcSwapOption;
 use tracing::{error, info};
 use weir_admission::in_use::InUse;
 use weir_system::{
-    follow::{Follower, Wait},
+    follow::{FileFollower, Wait},
     rejections::FileState,
 };
 
@@ -80,7 +80,7 @@ pub(crate) struct Secret {
     pub(crate) name: String,
     text: ArcSwapOption<SecretText>,
     /// Compares the content or the error, since a mounted store of secrets need not change any metadata.
-    follower: Mutex<Follower<Result<Arc<SecretText>, String>>>,
+    follower: Mutex<FileFollower<Result<Arc<SecretText>, String>>>,
     /// `None` without a directory of secrets.
     file_state: Option<FileState>,
 }

@@ -15,7 +15,7 @@ use http::HeaderMap;
 use tracing::{info, warn};
 use weir_admission::Identity;
 use weir_gate_core::balancing::{
-    self, Candidate, Choice, EJECTION_TIME, Health, RetryBudget, Standing,
+    self, Candidate, Choice, EJECTION_TIME, EndpointHealth, Health, RetryBudget,
 };
 use weir_model::requests::{self, Defaults, Endpoint, Source, Sticky};
 
@@ -243,7 +243,8 @@ impl Service {
     /// Logs the start and the end of a time in which endpoints get requests although their checks fail.
     pub(crate) fn note_checks(&self, now: Instant) {
         let members = self.members.load();
-        let is_down = |member: &Member| member.target.health.standing(clock(now)) == Standing::Down;
+        let is_down =
+            |member: &Member| member.target.health.standing(clock(now)) == EndpointHealth::Down;
         let is_open =
             self.fails_open.load(Relaxed) && !members.is_empty() && members.iter().all(is_down);
         let service = &self.name;

@@ -11,7 +11,7 @@ use std::{
 
 use arc_swap::ArcSwapOption;
 use tracing::warn;
-use weir_gate_core::balancing::{Health, Standing};
+use weir_gate_core::balancing::{EndpointHealth, Health};
 use weir_model::requests::{Location, Scheme};
 
 use super::{
@@ -116,7 +116,7 @@ impl Target {
     pub(crate) fn failure(&self, now: Duration) -> Option<String> {
         let health = &self.health;
         match self.connect_failure.load().as_deref() {
-            Some(cause) if health.has_failed() || health.standing(now) == Standing::Down => {
+            Some(cause) if health.has_failed() || health.standing(now) == EndpointHealth::Down => {
                 Some(cause.clone())
             }
             _ => health

@@ -20,7 +20,7 @@ use tokio::{sync::Notify, time::timeout};
 
 use super::checkpoint::Checkpoint;
 use crate::{
-    body::{Inbound, allowance::SMALL_READ_BYTES, budget::Budget, ration::Ration},
+    body::{Inbound, allowance::SMALL_READ_BYTES, backlog::Backlog, budget::Budget},
     watch::{Phase, Watch},
 };
 
@@ -114,7 +114,7 @@ struct Reading {
     /// read.
     consent: Option<LocalBoxFuture<'static, Result<(), UploadError>>>,
     checkpoint: Option<Checkpoint>,
-    ration: Ration,
+    backlog: Backlog,
     budget: Budget,
     watch: Rc<Watch>,
     /// The phase in which the gate waits for the client.
@@ -139,7 +139,7 @@ impl Upload {
             repeated: Bytes::new(),
             consent: None,
             checkpoint: None,
-            ration: Ration::default(),
+            backlog: Backlog::default(),
             budget,
             watch,
             pause,
@@ -220,7 +220,7 @@ impl Upload {
 impl Reading {
     /// Returns the next bytes for the service.
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, UploadError>> {
-        ready!(self.ration.poll_room(&self.budget, cx));
+        ready!(self.backlog.poll_room(&self.budget, cx));
         if let Some(consent) = &mut self.consent {
             let decision = ready!(consent.poll_unpin(cx));
             self.consent = None;
@@ -260,7 +260,7 @@ impl Reading {
         let is_last = self.is_complete();
         self.watch.has_waiting_upload.set(!is_last);
         Poll::Ready(Ok(
-            data.map(|part| self.ration.issue(part, is_last, &self.budget))
+            data.map(|part| self.backlog.issue(part, is_last, &self.budget))
         ))
     }
 

@@ -25,7 +25,7 @@ const KEY: &str = "portion = ";
 fn split(stored: &str) -> Option<(&str, u32)> {
     let (rest, stamp) = stored.rsplit_once(SEPARATOR)?;
     let percent = stamp.strip_prefix(KEY)?.parse().ok()?;
-    (percent <= Places::WHEEL).then_some((rest, percent))
+    (percent <= Places::COUNT).then_some((rest, percent))
 }
 
 /// Returns a stored document with its arms, and without its stamp.
@@ -86,7 +86,7 @@ fn small_burst(limit: &Limit) -> Option<Diagnostic> {
         return None;
     }
     let least = limit.cost.of_largest_packet(limit.overhead_bytes);
-    let enough = (least * u64::from(Places::WHEEL)).div_ceil(percent.into());
+    let enough = (least * u64::from(Places::COUNT)).div_ceil(percent.into());
     let [least, enough] = [least, enough].map(|tokens| counted(tokens, limit.cost));
     let message = format!(
         "a region with {percent} % of \"{}\" has a burst of less than {least}, and would admit nothing",

@@ -27,7 +27,7 @@ impl Policy {
             .limits
             .into_iter()
             .map(|limit| match limit.is_worldwide {
-                true => portion_of(limit, percent.min(Places::WHEEL), self.fleet.max_members),
+                true => portion_of(limit, percent.min(Places::COUNT), self.fleet.max_members),
                 false => limit,
             });
         Self {
@@ -43,7 +43,7 @@ impl Policy {
         Some(
             limit
                 .portion
-                .map_or(Places::WHEEL, |portion| portion.percent),
+                .map_or(Places::COUNT, |portion| portion.percent),
         )
     }
 }

@@ -1,27 +1,27 @@
-//! The wheel along which the tokens of a worldwide limit are dealt to the regions.
+//! The places by which the tokens of a worldwide limit are divided between the regions.
 
 use alloc::{format, string::String, vec::Vec};
 use core::ops::{BitAnd, BitOr, Sub};
 
 use serde::{Deserialize, Serialize};
 
-/// Some of the 100 places of the wheel. Each place is one per cent of every worldwide limit.
+/// Some of the 100 places. Each place is one per cent of every worldwide limit.
 ///
-/// Tokens are dealt to one place after the other. So the parts of all regions add up exactly, and a larger number never
+/// Tokens go to one place after the other, and after the last to the first. So the parts of all regions add up exactly, and a larger number never
 /// gives a region less.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Places(u128);
 
 impl Places {
-    /// The number of places on the wheel.
-    pub const WHEEL: u32 = 100;
+    /// The number of all places.
+    pub const COUNT: u32 = 100;
     /// No place.
     pub const NONE: Self = Self(0);
-    /// The whole wheel.
-    pub const ALL: Self = Self((1 << Self::WHEEL) - 1);
+    /// All places.
+    pub const ALL: Self = Self((1 << Self::COUNT) - 1);
 
-    /// Returns the places of these bits; `None` if one is beyond the wheel.
+    /// Returns the places of these bits; `None` if one is beyond the last place.
     #[must_use]
     pub fn from_bits(bits: u128) -> Option<Self> {
         (bits <= Self::ALL.0).then_some(Self(bits))
@@ -47,28 +47,28 @@ impl Places {
 
     /// Returns the tokens that these places get of `total`. The hash of the key chooses the first place.
     #[must_use]
-    pub const fn deal(self, total: u32, hash: u64) -> u32 {
-        let turned = self.turned_to((hash % Self::WHEEL as u64) as u32);
-        let last_round = turned & ((1 << (total % Self::WHEEL)) - 1);
-        total / Self::WHEEL * self.percent() + last_round.count_ones()
+    pub const fn part_of(self, total: u32, hash: u64) -> u32 {
+        let turned = self.turned_to((hash % Self::COUNT as u64) as u32);
+        let last_round = turned & ((1 << (total % Self::COUNT)) - 1);
+        total / Self::COUNT * self.percent() + last_round.count_ones()
     }
 
     /// Returns the fewest tokens of `total` that these places get for any key.
     #[must_use]
     pub fn least_of(self, total: u32) -> u32 {
-        let parts = (0..Self::WHEEL).map(|first| self.deal(total, first.into()));
+        let parts = (0..Self::COUNT).map(|first| self.part_of(total, first.into()));
         parts.min().unwrap_or_default()
     }
 
-    /// Divides the wheel evenly by per cents that add up to 100. Each place goes to the region that is furthest behind
+    /// Divides the places evenly by per cents that add up to 100. Each place goes to the region that is furthest behind
     /// its part, as in a smooth weighted round robin.
     #[must_use]
     pub fn divide(percents: &[u32]) -> Vec<Self> {
         let mut parts = alloc::vec![Self::NONE; percents.len()];
-        for place in 0..Self::WHEEL {
+        for place in 0..Self::COUNT {
             let lag = |region: &usize| {
                 i64::from(percents[*region] * (place + 1))
-                    - i64::from(parts[*region].percent() * Self::WHEEL)
+                    - i64::from(parts[*region].percent() * Self::COUNT)
             };
             if let Some(region) = (0..percents.len()).max_by_key(lag) {
                 parts[region].0 |= 1 << place;
@@ -83,11 +83,11 @@ impl Places {
         loop {
             let lacks = |region: &usize| parts[*region].percent() < percents[*region];
             let progress =
-                |region: &usize| parts[*region].percent() * Self::WHEEL / percents[*region];
+                |region: &usize| parts[*region].percent() * Self::COUNT / percents[*region];
             let Some(taker) = (0..parts.len()).filter(lacks).min_by_key(progress) else {
                 return;
             };
-            let moves = (0..Self::WHEEL).filter_map(|place| {
+            let moves = (0..Self::COUNT).filter_map(|place| {
                 let owner = parts
                     .iter()
                     .position(|part| part.includes(Self(1 << place)));
@@ -111,13 +111,13 @@ impl Places {
         let others = self.turned_to(place) & !1;
         let gaps = others
             .checked_ilog2()
-            .map_or(0, |last| others.trailing_zeros() * (Self::WHEEL - last));
+            .map_or(0, |last| others.trailing_zeros() * (Self::COUNT - last));
         i64::from(gaps * percent * percent)
     }
 
     /// Returns the bits with the place `first` as the lowest.
     const fn turned_to(self, first: u32) -> u128 {
-        (self.0 >> first | self.0 << (Self::WHEEL - first)) & Self::ALL.0
+        (self.0 >> first | self.0 << (Self::COUNT - first)) & Self::ALL.0
     }
 }
 

@@ -11,7 +11,7 @@ use weir_loader::Edition;
 use weir_model::{LimitId, prefix::Prefix};
 use weir_system::{
     bounded, durable,
-    follow::{Follower, Stamp, Wait},
+    follow::{FileFollower, Stamp, Wait},
 };
 
 /// Number of checks after which a file is read although it never stops changing, such as one to which a program
@@ -31,7 +31,7 @@ pub(super) struct Content {
 pub(super) struct CheckRequest {
     pub(super) path: String,
     pub(super) copy: PathBuf,
-    pub(super) follower: Follower,
+    pub(super) follower: FileFollower,
     /// True if the file should be read even if it has not changed.
     pub(super) is_due: bool,
     /// The content in force; `None` for a list that is not known yet.
@@ -42,7 +42,7 @@ pub(super) struct CheckRequest {
 #[derive(Debug)]
 pub(super) struct CheckResult {
     pub(super) path: String,
-    pub(super) follower: Follower,
+    pub(super) follower: FileFollower,
     /// The content in force, or else the last good copy if there is one.
     pub(super) kept: Option<Content>,
     /// The file's content or an error; `None` if there was no reason to read the file. Unchanged prefixes are the

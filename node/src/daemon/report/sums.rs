@@ -140,8 +140,8 @@ pub(super) fn burst_to_write(limit: &Limit, members: u32) -> u64 {
     let tokens = limit.sufficient_burst(members).0 >> limit.scale.fraction_bits;
     let percent = limit
         .portion
-        .map_or(Places::WHEEL, |portion| portion.percent);
-    (tokens * u64::from(Places::WHEEL)).div_ceil(percent.max(1).into())
+        .map_or(Places::COUNT, |portion| portion.percent);
+    (tokens * u64::from(Places::COUNT)).div_ceil(percent.max(1).into())
 }
 
 pub(super) fn limit_row(limit: &Limit, sums: &Sums, members: u32) -> v1::LimitRow {

@@ -112,7 +112,6 @@ impl View<'_> {
             membership_lease: None,
         };
         LeaderView {
-            term: Term(0),
             gates: Vec::new(),
             awaited_hosts: BTreeMap::new(),
             blocking_hosts: BTreeSet::new(),

@@ -11,7 +11,7 @@ pub(crate) use loans::borrowed_ratio;
 use packets::PacketPortion;
 
 use crate::{
-    regions::world::{Surroundings, World},
+    regions::world::{TickState, World},
     rpc::Leader,
 };
 
@@ -49,7 +49,7 @@ impl Portions {
             .state
             .as_ref()
             .filter(|state| is_leader && state.is_lowering());
-        let surroundings = Surroundings {
+        let tick_state = TickState {
             fleet: fleet_id,
             remote_leader,
             enforced: lowering
@@ -59,7 +59,7 @@ impl Portions {
             packet_loans,
         };
         // A term that only changes the voters or records loans must not interrupt the links and the copying.
-        self.world.tick(fleet.keeps_the_lead(), surroundings);
+        self.world.tick(fleet.keeps_the_lead(), tick_state);
     }
 }
 

@@ -43,7 +43,7 @@ impl<'a> Application<'a> {
     ) -> Result<Self, Status> {
         let world = copy.world();
         let file = parse(request.document.clone()).await?;
-        let fleet = world.surroundings().fleet;
+        let fleet = world.tick_state().fleet;
         let fleet = fleet.ok_or_else(|| {
             Status::unavailable("this node has not reached its fleet's ZooKeeper")
         })?;

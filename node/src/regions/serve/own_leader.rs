@@ -26,7 +26,7 @@ impl OwnLeader {
         call: impl FnOnce(Channel, Request<M>) -> F,
     ) -> Option<Response<T>> {
         let leader = world
-            .surroundings()
+            .tick_state()
             .remote_leader
             .filter(|_| !is_forwarded(request))?;
         let open = self

@@ -25,12 +25,9 @@ pub(super) async fn lead(world: World, _: RegionState) {
                 links.spawn(keep_link(world.clone(), region.clone()));
             }
         }
-        let surroundings = world.surroundings();
-        let enforced = surroundings
-            .enforced
-            .and_then(Result::ok)
-            .unwrap_or_default();
-        let ended = surroundings.packet_loans.ended_lenders;
+        let tick_state = world.tick_state();
+        let enforced = tick_state.enforced.and_then(Result::ok).unwrap_or_default();
+        let ended = tick_state.packet_loans.ended_lenders;
         let step = |state: &mut RegionState, time| confirm(state, enforced, &ended, time);
         if let Err(error) = world.advance(step).await {
             debug!(%error, "could not confirm the record of the world");

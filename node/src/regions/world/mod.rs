@@ -30,7 +30,7 @@ use crate::rpc::Leader;
 
 /// The facts that the daemon passes on with each tick.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Surroundings {
+pub(crate) struct TickState {
     /// The identity of this fleet, once it is known.
     pub(crate) fleet: Option<FleetId>,
     /// The leader, if it is another node.
@@ -54,7 +54,7 @@ struct Shared {
     name: String,
     store: WorldStore,
     security: Security,
-    surroundings: watch::Sender<Surroundings>,
+    tick_state: watch::Sender<TickState>,
     is_leader: watch::Sender<bool>,
     links: links::Links,
     packet_loans: packet_loans::Mailboxes,
@@ -80,7 +80,7 @@ impl World {
             name: fleet.to_owned(),
             store,
             security,
-            surroundings: watch::Sender::default(),
+            tick_state: watch::Sender::default(),
             is_leader: watch::Sender::default(),
             links: links::Links::default(),
             packet_loans: packet_loans::Mailboxes::default(),
@@ -111,8 +111,8 @@ impl World {
         self.0.store.copy().borrow().clone()
     }
 
-    pub(crate) fn surroundings(&self) -> Surroundings {
-        self.0.surroundings.borrow().clone()
+    pub(crate) fn tick_state(&self) -> TickState {
+        self.0.tick_state.borrow().clone()
     }
 
     pub(crate) fn is_leader(&self) -> bool {
@@ -120,8 +120,8 @@ impl World {
     }
 
     /// Takes the daemon's facts.
-    pub(crate) fn tick(&self, is_leader: bool, surroundings: Surroundings) {
-        self.0.surroundings.send_replace(surroundings);
+    pub(crate) fn tick(&self, is_leader: bool, tick_state: TickState) {
+        self.0.tick_state.send_replace(tick_state);
         (self.0.is_leader)
             .send_if_modified(|known| std::mem::replace(known, is_leader) != is_leader);
     }

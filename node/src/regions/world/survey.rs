@@ -29,7 +29,7 @@ impl World {
             let missing_bans = self.0.missing_bans.borrow().clone();
             problems.extend(missing_bans.values().cloned());
             let missing_bans = missing_bans.into_iter();
-            let loans = self.surroundings().packet_loans;
+            let loans = self.tick_state().packet_loans;
             v1::Condition {
                 lends_packets: loans.takes_part,
                 borrowed: loans.borrowed,
@@ -58,7 +58,7 @@ impl World {
     fn problem_of_portion(&self, state: &RegionState) -> Option<String> {
         let held = state.portion().places;
         if state.is_lowering() {
-            let obstacle = self.surroundings().enforced.and_then(Result::err);
+            let obstacle = self.tick_state().enforced.and_then(Result::err);
             let cause = obstacle
                 .map(|cause| format!(": {cause}"))
                 .unwrap_or_default();
@@ -89,9 +89,9 @@ impl World {
 
     /// Returns the problem of packet limits that lack a raised portion.
     fn problem_of_raise(&self, state: &RegionState) -> Option<String> {
-        let surroundings = self.surroundings();
-        let percent = surroundings.packet_percent?;
-        let end = match surroundings.is_on_trial {
+        let tick_state = self.tick_state();
+        let percent = tick_state.packet_percent?;
+        let end = match tick_state.is_on_trial {
             true => "their trial ends",
             false => "their next revision is in force",
         };
@@ -199,7 +199,7 @@ impl World {
         text.gauge(
             "weir_region_portion_ratio",
             "The part of the worldwide limits that this region may use now.",
-            f64::from(portion.places.percent()) / f64::from(Places::WHEEL),
+            f64::from(portion.places.percent()) / f64::from(Places::COUNT),
         );
         let mut current = text.family(
             "weir_region_documents_current",

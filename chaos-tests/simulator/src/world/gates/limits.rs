@@ -129,7 +129,7 @@ impl Customer {
         LIMITS[self.limit]
     }
 
-    /// Returns the place at which the dealing of a worldwide limit begins; 0 for other limits.
+    /// Returns the place of the first token of a worldwide limit; 0 for other limits.
     pub(crate) fn first_place(self) -> u64 {
         match self.limit >= WORLDWIDE_LIMITS.start {
             true => (29 * self.partition + self.limit) as u64,

@@ -55,7 +55,7 @@ impl Lineage {
     }
 
     pub(super) fn is_of_second_fleet(&self, table: &Table) -> bool {
-        (self.second_fleets).contains(&(table.seed, table.heritage.since_s))
+        (self.second_fleets).contains(&(table.seed, table.origin.since_s))
     }
 
     /// Returns true if the leaders up to that of `table` had the means to keep `change`.

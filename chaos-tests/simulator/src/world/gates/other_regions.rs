@@ -60,7 +60,7 @@ impl World {
             2 => true,
             _ => false,
         };
-        (charge.dealt(Some(&region.copies[host]), self.gate_time(host).unix))
+        (charge.apportioned(Some(&region.copies[host]), self.gate_time(host).unix))
             .in_family(Family::of(customer.limit().name).with_member(is_member))
     }
 
@@ -117,6 +117,6 @@ impl World {
         let gates = self.gates.processes.values();
         let tables = gates.filter_map(|one| one.engine.newest_table());
         (!self.gates.oracle.lineage.second_fleets.is_empty())
-            .then(|| (tables.map(|table| (table.seed, table.heritage.since_s))).collect())
+            .then(|| (tables.map(|table| (table.seed, table.origin.since_s))).collect())
     }
 }

@@ -37,7 +37,7 @@ impl World {
         }
         self.note(|| format!("{host}: begins a second fleet of gates"));
         let oracle = &mut self.gates.oracle;
-        (oracle.lineage.second_fleets).insert((table.seed, table.heritage.since_s));
+        (oracle.lineage.second_fleets).insert((table.seed, table.origin.since_s));
         self.excuse_second_fleet();
     }
 

@@ -191,12 +191,12 @@ impl Leader {
 
     /// Returns true if a member may have a lease under an earlier policy, which may have had other worldwide limits.
     fn has_earlier_lease(&self, now: Nanos) -> bool {
-        self.pending().any(|node| self.book.lease_end(node) > now)
+        self.pending().any(|node| self.ledger.lease_end(node) > now)
     }
 
     pub(in crate::leader) fn borrowed_of(&self, limit: &Limit) -> Amount {
         match limit.portion {
-            Some(_) => self.book.budget(limit.id).saturating_sub(limit.budget),
+            Some(_) => self.ledger.budget(limit.id).saturating_sub(limit.budget),
             None => Amount::ZERO,
         }
     }
@@ -212,12 +212,12 @@ impl Leader {
             let budget = limit
                 .budget
                 .saturating_add(self.lasting_loans(limit, wait, now));
-            is_lowered |= !self.book.budget(limit.id).fits(budget);
-            self.book.set_budget(limit.id, budget);
+            is_lowered |= !self.ledger.budget(limit.id).fits(budget);
+            self.ledger.set_budget(limit.id, budget);
         }
-        (self.loans.adopted).retain(|limit| self.book.is_over_budget(*limit));
+        (self.loans.adopted).retain(|limit| self.ledger.is_over_budget(*limit));
         // A plan in parts could leave the limit out, and renew its shares.
-        self.planner.cache.0.is_outdated |= is_lowered && self.is_planned_in_parts();
+        self.planner.cache.is_outdated |= is_lowered && self.is_planned_in_parts();
     }
 
     /// Returns the amount by which the ledger exceeds the budget of a limit that may have rested on loans.
@@ -225,7 +225,7 @@ impl Leader {
         if self.loans.recorded.is_zero() || limit.portion.is_none() {
             return Amount::ZERO;
         }
-        (self.book.total(limit.id)).saturating_sub(self.book.budget(limit.id))
+        (self.ledger.total(limit.id)).saturating_sub(self.ledger.budget(limit.id))
     }
 
     /// Returns the amount that a plan has to leave for larger floors of earlier policies, which hosts may still spend.
@@ -287,7 +287,7 @@ impl Leader {
         };
         let loans = self.loans.regions.values().filter_map(|region| {
             let part =
-                PartsPerMillion(region.percent.min(Places::WHEEL) * (MILLION / Places::WHEEL));
+                PartsPerMillion(region.percent.min(Places::COUNT) * (MILLION / Places::COUNT));
             let loan = region.borrowed.lasting(limit, wait, now)?;
             Some(loan.min(part_of(portion.whole, part)))
         });
@@ -298,7 +298,7 @@ impl Leader {
 
     /// Returns the amounts of a limit that can outlast the leases of the hosts: their floors, and this region's loans.
     pub(in crate::leader) fn outlasting_leases(&self, limit: LimitId) -> Amount {
-        self.book
+        self.ledger
             .total_floors(limit)
             .saturating_add(self.lent(limit))
     }
@@ -311,7 +311,7 @@ impl Leader {
         floor_of: impl Fn(&Limit) -> Amount,
     ) -> bool {
         let has_room = |limit: &Limit| {
-            let more = floor_of(limit).saturating_sub(self.book.floor(node, limit.id));
+            let more = floor_of(limit).saturating_sub(self.ledger.floor(node, limit.id));
             let excess = self.excess(limit);
             let room = (limit.budget).saturating_sub(self.outlasting_leases(limit.id));
             more.fits(room)
@@ -327,7 +327,7 @@ impl Leader {
         let is_due = regions.any(|region| region.borrowed.is_unacknowledged());
         if is_due && self.fits_loans(now) {
             for region in self.loans.regions.values_mut() {
-                self.loans.has_news.0 |= region.borrowed.acknowledge();
+                *self.loans.has_news |= region.borrowed.acknowledge();
             }
         }
     }
@@ -336,9 +336,9 @@ impl Leader {
     pub(in crate::leader) fn fits_loans(&self, now: Nanos) -> bool {
         let is_exceeded = |limit: LimitId| {
             let known = self.policies.active.limit(limit);
-            known.is_some_and(|known| known.portion.is_some()) && self.book.is_leased(limit)
+            known.is_some_and(|known| known.portion.is_some()) && self.ledger.is_leased(limit)
         };
-        !self.has_earlier_lease(now) && !self.book.over_budget().any(is_exceeded)
+        !self.has_earlier_lease(now) && !self.ledger.over_budget().any(is_exceeded)
             || self.rules.breaks(Mutation::ReturnBeforeShrink)
     }
 

@@ -22,9 +22,9 @@ use weir_model::{
 use super::{lendable, lent_limit};
 use crate::{
     allocation::{places, tolerance},
-    book::Book,
     leader::{roster::AdmissionStage, state::Leader},
-    record::{EnvelopeRecord, NodeEnvelope},
+    ledger::Ledger,
+    record::{NodeEnvelope, Register},
     rules::Mutation,
     share::{ShareRequest, divide},
     timing::lease_expiry_wait_for,
@@ -80,18 +80,18 @@ impl LoanAccount {
             .limits
             .iter()
             .map(|one| (one.limit, one.scale, one.amount));
-        self.book(Generation(0), length, now, amounts);
+        self.ledger(Generation(0), length, now, amounts);
     }
 
     /// Books an offer, whose anchor arrived at `received_at`.
     pub(crate) fn propose(&mut self, offer: Offer, received_at: Nanos) {
         let amounts = offer.loans.iter();
         let amounts = amounts.map(|loan| (loan.limit.id, loan.limit.scale, loan.amount));
-        self.book(offer.generation, offer.length, received_at, amounts);
+        self.ledger(offer.generation, offer.length, received_at, amounts);
         self.proposed = Some(offer);
     }
 
-    fn book(
+    fn ledger(
         &mut self,
         generation: Generation,
         length: Duration,
@@ -154,13 +154,13 @@ impl LoanAccount {
     }
 
     /// Drops the offers that have ended, and enters the maximum of the others in the ledger.
-    pub(crate) fn enter(&mut self, account: NodeId, book: &mut Book, now: Nanos) {
+    pub(crate) fn enter(&mut self, account: NodeId, ledger: &mut Ledger, now: Nanos) {
         self.bookings.retain(|booking| booking.end > now);
         let mut most = BTreeMap::<LimitId, (Scale, Amount)>::new();
         for (&(limit, scale), amount) in self.bookings.iter().flat_map(|one| &one.amounts) {
             let (units, known) = most
                 .entry(limit)
-                .or_insert_with(|| (book.scale(limit).unwrap_or(scale), Amount::ZERO));
+                .or_insert_with(|| (ledger.scale(limit).unwrap_or(scale), Amount::ZERO));
             *known = known.max(amount.rescaled_up(scale, *units));
         }
         let returned = self
@@ -168,11 +168,11 @@ impl LoanAccount {
             .iter()
             .filter(|limit| !most.contains_key(limit));
         let returned =
-            returned.filter_map(|limit| Some((*limit, (book.scale(*limit)?, Amount::ZERO))));
+            returned.filter_map(|limit| Some((*limit, (ledger.scale(*limit)?, Amount::ZERO))));
         let returned = Vec::from_iter(returned);
         self.entered = most.keys().copied().collect();
         for (limit, (scale, amount)) in most.into_iter().chain(returned) {
-            book.set_lent(account, limit, scale, amount);
+            ledger.set_lent(account, limit, scale, amount);
         }
     }
 
@@ -210,14 +210,14 @@ impl Leader {
     pub fn lent(&self, limit: LimitId) -> Amount {
         let accounts = self.loans.accounts.keys();
         accounts
-            .map(|account| self.book.envelope(*account, limit))
+            .map(|account| self.ledger.envelope(*account, limit))
             .sum()
     }
 
     /// Returns the amount by which the hosts have to shrink, so that the wanted loans fit.
     pub(in crate::leader) fn room_for_loans(&self, limit: LimitId) -> Amount {
         let missing = self.loans.regions.iter().filter_map(|(fleet, region)| {
-            let held = self.book.envelope(account_of(*fleet), limit);
+            let held = self.ledger.envelope(account_of(*fleet), limit);
             Some(region.wanted.get(&limit)?.saturating_sub(held))
         });
         missing.sum()
@@ -243,7 +243,7 @@ impl Leader {
         if self.loans.regions.is_empty() {
             return self.loans.demands.clear();
         }
-        self.planner.demands.0.settle();
+        self.planner.demands.settle();
         let limits = lendable(&self.policies.active);
         let mut demands = Vec::from_iter(limits.map(|limit| self.own_demand(limit, now)));
         demands.sort_unstable_by_key(|demand| demand.limit.id);
@@ -266,7 +266,7 @@ impl Leader {
             let after = wanted.remove(fleet).unwrap_or_default();
             for limit in after.keys().chain(region.wanted.keys()) {
                 if after.get(limit) != region.wanted.get(limit) {
-                    self.book.mark_limit(*limit);
+                    self.ledger.mark_limit(*limit);
                 }
             }
             region.wanted = after;
@@ -276,15 +276,15 @@ impl Leader {
     /// Returns the rate that the hosts could use, with the floors of the idle and the absent ones. A host without a
     /// measured demand counts with all that it may hold, or each new leader would first lend the whole portion.
     fn own_demand(&self, limit: &Limit, now: Nanos) -> RegionDemand {
-        let slot = self.book.limit_slot(limit.id);
-        let demands = slot.map(|slot| self.planner.demands.0.of_limit(slot));
+        let slot = self.ledger.limit_slot(limit.id);
+        let demands = slot.map(|slot| self.planner.demands.of_limit(slot));
         let members = self.roster.members.iter();
         let above_floors = members
             .filter(|(node, _)| !self.roster.gets_no_share(**node))
             .map(|(node, member)| {
                 let demands = demands.filter(|_| self.takes_part(member, now));
                 let measured = demands.and_then(|demands| demands.of(member.slot));
-                measured.unwrap_or_else(|| self.book.envelope(*node, limit.id).rate)
+                measured.unwrap_or_else(|| self.ledger.envelope(*node, limit.id).rate)
             })
             .map(|demand| demand.0.saturating_sub(limit.floor.rate.0))
             .fold(0, u64::saturating_add);
@@ -312,7 +312,7 @@ impl Leader {
             burst: Units(limit.smallest_burst.0.saturating_mul(hosts)),
             ..Amount::ZERO
         };
-        self.book
+        self.ledger
             .total_floors(limit.id)
             .saturating_add(self.waiting_floors(limit))
             .max(packets)
@@ -379,9 +379,9 @@ impl Leader {
                     .active
                     .limit(*id)
                     .filter(|limit| limit.portion.is_some())?;
-                let held = self.book.envelope(account_of(*fleet), *id);
+                let held = self.ledger.envelope(account_of(*fleet), *id);
                 let taken = taken.entry(*id).or_default();
-                let free = self.book.free(*id).saturating_sub(*taken);
+                let free = self.ledger.free(*id).saturating_sub(*taken);
                 let of_others = self
                     .outlasting_leases(*id)
                     .saturating_sub(held)
@@ -423,7 +423,7 @@ impl Leader {
             };
             let account = self.loans.accounts.entry(account_of(fleet)).or_default();
             account.propose(offer, heard.received_at);
-            account.enter(account_of(fleet), &mut self.book, now);
+            account.enter(account_of(fleet), &mut self.ledger, now);
         }
     }
 
@@ -431,7 +431,7 @@ impl Leader {
     pub(in crate::leader) fn release_loans(&mut self, now: Nanos) {
         let regions = &self.loans.regions;
         self.loans.accounts.retain(|id, account| {
-            account.enter(*id, &mut self.book, now);
+            account.enter(*id, &mut self.ledger, now);
             !account.longest().is_zero() || regions.keys().any(|fleet| account_of(*fleet) == *id)
         });
     }
@@ -440,10 +440,10 @@ impl Leader {
     /// `term`: a register with loans states their length instead.
     pub(in crate::leader) fn adopt_loans<'r>(
         &mut self,
-        record: &'r EnvelopeRecord,
+        record: &'r Register,
         longest_lease: Duration,
         now: Nanos,
-    ) -> Cow<'r, EnvelopeRecord> {
+    ) -> Cow<'r, Register> {
         if !self.loans.recorded.is_zero() {
             let limits = record.nodes.iter().flat_map(|held| &held.limits);
             self.loans.adopted.extend(limits.map(|held| held.limit));
@@ -458,7 +458,7 @@ impl Leader {
             if !self.rules.breaks(Mutation::LoansForgotten) {
                 let account = self.loans.accounts.entry(held.node).or_default();
                 account.adopt(held, record.lease, now);
-                account.enter(held.node, &mut self.book, now);
+                account.enter(held.node, &mut self.ledger, now);
             }
         }
         of_hosts
@@ -556,9 +556,9 @@ mod tests {
     }
 
     fn entered(account: &mut LoanAccount, now: Nanos) -> u64 {
-        let mut book = Book::default();
-        account.enter(ACCOUNT, &mut book, now);
-        book.envelope(ACCOUNT, LIMIT).rate.0
+        let mut ledger = Ledger::default();
+        account.enter(ACCOUNT, &mut ledger, now);
+        ledger.envelope(ACCOUNT, LIMIT).rate.0
     }
 
     #[test]

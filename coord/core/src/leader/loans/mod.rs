@@ -141,14 +141,14 @@ pub(crate) struct Loans {
 impl Loans {
     pub(crate) const fn new(recorded: Duration, now: Nanos) -> Self {
         Self {
-            since: Cached(now),
+            since: Cached::new(now),
             recorded,
             regions: BTreeMap::new(),
             accounts: BTreeMap::new(),
             adopted: BTreeSet::new(),
             demands: Vec::new(),
             has_demands: false,
-            has_news: Cached(false),
+            has_news: Cached::new(false),
             proposed_part: PartsPerMillion(0),
             committed_part: PartsPerMillion(0),
         }
@@ -158,7 +158,7 @@ impl Loans {
     pub(crate) fn commit(&mut self) {
         self.committed_part = self.proposed_part;
         for account in self.accounts.values_mut() {
-            self.has_news.0 |= account.commit();
+            *self.has_news |= account.commit();
         }
         for region in self.regions.values_mut() {
             region.borrowed.commit();
@@ -205,7 +205,7 @@ impl Leader {
     /// Returns the message for each other region, if one is due: after a tick, or a change for which a region waits.
     /// There are none without a worldwide limit or a loan.
     pub fn take_loan_news(&mut self, now: Nanos) -> Vec<(FleetId, LoanNews)> {
-        if !core::mem::take(&mut self.loans.has_news.0) {
+        if !core::mem::take(&mut *self.loans.has_news) {
             return Vec::new();
         }
         // A lender moves its loans to the sender, so no earlier leader must be able to commit.
@@ -243,7 +243,7 @@ impl Leader {
             && let Some(loans) = self.loans.accounts.get_mut(&account)
         {
             loans.acknowledge(offer.generation);
-            loans.enter(account, &mut self.book, now);
+            loans.enter(account, &mut self.ledger, now);
         }
         region.receive(news, self.timing.lease, now);
         // A loan moves in several steps, each of which would otherwise wait for a tick.
@@ -289,11 +289,11 @@ impl Leader {
         }
     }
 
-    const fn id(&self) -> LeaderId {
+    fn id(&self) -> LeaderId {
         LeaderId {
             term: self.term,
             node: self.node,
-            since: self.loans.since.0,
+            since: *self.loans.since,
         }
     }
 }

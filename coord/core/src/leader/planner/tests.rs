@@ -275,12 +275,12 @@ impl Pair {
     }
 
     fn drop_caches(&mut self) {
-        self.uncached.planner.cache.0.is_outdated = true;
-        self.uncached.proposals.awaited = Cached(None);
+        self.uncached.planner.cache.is_outdated = true;
+        self.uncached.proposals.awaited = Cached::new(None);
         for member in self.uncached.roster.members.values_mut() {
-            member.rows = Cached(None);
-            member.has_floors = Cached(None);
-            member.needs_review = Cached(true);
+            member.rows = Cached::new(None);
+            member.has_floors = Cached::new(None);
+            member.needs_review = Cached::new(true);
         }
     }
 
@@ -341,7 +341,7 @@ fn a_changed_usual_rate_moves_the_shares_although_no_demand_changes() {
             pair.apply(Event::Tick(100));
         }
         let share = |limit: Limit| {
-            let latest = pair.leader.book.latest(member(0).node, limit.id);
+            let latest = pair.leader.ledger.latest(member(0).node, limit.id);
             latest.amount.rate.0 >> limit.scale.fraction_bits
         };
         let preferring = share(limit(0, 10_000));
@@ -354,7 +354,7 @@ fn a_changed_usual_rate_moves_the_shares_although_no_demand_changes() {
 #[test]
 fn pages_of_demoted_keys_are_removed_despite_a_silent_voter() {
     let mut pair = Pair::new();
-    let pages = |pair: &Pair| pair.leader.book.keys().count();
+    let pages = |pair: &Pair| pair.leader.ledger.keys().count();
     let silent = NODES - 2;
     for _ in 0..30 {
         for node in 0..NODES - 1 {
@@ -418,7 +418,7 @@ fn partial_plans_follow_the_traffic_of_each_limit() {
     let mut pair = Pair::new();
     pair.drops_caches = false;
     for leader in [&mut pair.leader, &mut pair.uncached] {
-        leader.planner.cache.0.max_pairs = NODES;
+        leader.planner.cache.max_pairs = NODES;
         assert!(leader.is_planned_in_parts());
     }
     for busy in [0, 2, 1] {
@@ -433,7 +433,7 @@ fn partial_plans_follow_the_traffic_of_each_limit() {
         }
         for (number, budget) in [(0, 10_000), (1, 300)] {
             let limit = limit(number, budget);
-            let latest = pair.leader.book.latest(member(busy).node, limit.id);
+            let latest = pair.leader.ledger.latest(member(busy).node, limit.id);
             let (held, most) = (latest.amount.rate.0, limit.budget.rate.0);
             assert!(
                 held > most / 10 * 8,

@@ -17,7 +17,7 @@ use super::{
     changes::{Changes, Part},
     copies::being_recovered,
     handle::{MAX_ATTEMPTS, Store, contended, if_present},
-    revision::Revision,
+    znode_state::ZnodeState,
 };
 use crate::zookeeper::leader_term::LeaderTerm;
 use crate::zookeeper::link::parse;
@@ -123,7 +123,7 @@ impl Experiments<'_> {
     }
 
     /// Returns the records as they are, even if this host has later ones.
-    async fn stored_experiments(self) -> Result<(StoredExperiments, Revision), PolicyError> {
+    async fn stored_experiments(self) -> Result<(StoredExperiments, ZnodeState), PolicyError> {
         let read = |client: Client| async move { if_present(client.get_data(EXPERIMENTS).await) };
         let Some((data, stat)) = self
             .store
@@ -132,11 +132,11 @@ impl Experiments<'_> {
             .await
             .map_err(unread)?
         else {
-            return Ok((StoredExperiments::default(), Revision::MISSING));
+            return Ok((StoredExperiments::default(), ZnodeState::MISSING));
         };
         let mut all = StoredExperiments::parse(&data, stat.mtime).map_err(PolicyError::Refused)?;
         all.znode = Some(stat.version);
-        let revision = Revision::new(&stat, all.history.time_ms(), all.is_recovered);
+        let revision = ZnodeState::new(&stat, all.history.time_ms(), all.is_recovered);
         Ok((all, revision))
     }
 

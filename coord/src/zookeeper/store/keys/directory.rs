@@ -10,7 +10,7 @@ use zookeeper_client::{Client, Error, MultiReadResult, Stat};
 use crate::zookeeper::{
     link::parse,
     path::{API_KEYS, TERM},
-    store::{Revision, if_present},
+    store::{ZnodeState, if_present},
     table::{History, history::Write, shard_index, shard_path},
 };
 
@@ -47,7 +47,7 @@ impl Head {
 /// The directory, as it was read.
 #[derive(Clone, Debug, Default)]
 pub(in crate::zookeeper) struct Directory {
-    pub(super) revision: Revision,
+    pub(super) revision: ZnodeState,
     pub(super) head: Head,
     /// The keys with a znode of their own.
     pub(super) ids: BTreeSet<String>,
@@ -75,7 +75,7 @@ fn history_of(data: &[u8], written_at_ms: i64) -> (History, bool) {
 
 impl Directory {
     /// Returns true if it lacks changes of a state that was read earlier.
-    pub(super) fn lacks(&self, known: Revision) -> bool {
+    pub(super) fn lacks(&self, known: ZnodeState) -> bool {
         self.revision.lacks(&self.head.history, known)
     }
 
@@ -103,14 +103,14 @@ impl Directory {
         reader.add_get_data(API_KEYS)?;
         reader.add_get_children(API_KEYS)?;
         let mut directory = Self {
-            revision: Revision::MISSING,
+            revision: ZnodeState::MISSING,
             ..Self::default()
         };
         for result in reader.commit().await? {
             match result {
                 MultiReadResult::Data { data, stat } => {
                     let (history, is_recovered) = history_of(&data, stat.mtime);
-                    directory.revision = Revision::new(&stat, history.time_ms(), is_recovered);
+                    directory.revision = ZnodeState::new(&stat, history.time_ms(), is_recovered);
                     let version = Some(stat.version);
                     directory.head = Head { version, history };
                 }

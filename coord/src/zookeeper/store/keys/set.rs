@@ -12,7 +12,7 @@ use crate::zookeeper::{
     link::ZNODES_PER_ROUND_TRIP,
     path::API_KEYS,
     policy::{PolicyError, unread},
-    store::{Revision, Store},
+    store::{Store, ZnodeState},
     table::{Row, Shard, Snapshot, Unreadable, shard_path},
 };
 
@@ -61,7 +61,7 @@ pub struct KeySet {
 impl KeySet {
     /// Returns the set that a host has saved.
     #[must_use]
-    pub fn saved(keys: Vec<ApiKey>, revision: Revision) -> Self {
+    pub fn saved(keys: Vec<ApiKey>, revision: ZnodeState) -> Self {
         let singles = keys.iter().filter(|_| !revision.has_table);
         let singles = BTreeMap::from_iter(singles.map(|key| (key.id(), key.clone())));
         Self {
@@ -78,7 +78,7 @@ impl KeySet {
 
     /// Returns the state of the keys' directory.
     #[must_use]
-    pub const fn revision(&self) -> Revision {
+    pub const fn revision(&self) -> ZnodeState {
         self.directory.revision
     }
 

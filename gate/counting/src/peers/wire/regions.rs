@@ -2,7 +2,9 @@
 
 use std::num::NonZeroU32;
 
-use weir_gate_core::{Call, Demand, Errand, Grant, Notice, OtherRegion, Purpose, RegionId, Reply};
+use weir_gate_core::{
+    Call, Demand, Grant, LoanRole, Notice, OtherRegion, Purpose, RegionId, Reply,
+};
 use weir_model::regions::MAX_REGIONS;
 use weir_proto::{
     WireError,
@@ -81,24 +83,24 @@ pub(crate) fn decode_region(id: u32) -> Option<RegionId> {
     NonZeroU32::new(id).map(RegionId)
 }
 
-pub(super) fn encode_errand(errand: Errand) -> Option<ask::Errand> {
-    match errand {
-        Errand::Local => None,
-        Errand::MayWait => Some(ask::Errand::MayWait(true)),
-        Errand::HasWaited(ms) => Some(ask::Errand::WaitedMs(ms.into())),
-        Errand::Foreign(region, demand) => Some(ask::Errand::Foreign(v1::Demand {
+pub(super) fn encode_loan_role(loan_role: LoanRole) -> Option<ask::LoanRole> {
+    match loan_role {
+        LoanRole::Local => None,
+        LoanRole::MayWait => Some(ask::LoanRole::MayWait(true)),
+        LoanRole::HasWaited(ms) => Some(ask::LoanRole::WaitedMs(ms.into())),
+        LoanRole::Foreign(region, demand) => Some(ask::LoanRole::Foreign(v1::Demand {
             region: encode_region(Some(region)),
             ..encode_demand(demand)
         })),
     }
 }
 
-pub(super) fn decode_errand(errand: Option<ask::Errand>) -> Result<Errand, WireError> {
-    Ok(match errand {
-        None | Some(ask::Errand::MayWait(false)) => Errand::Local,
-        Some(ask::Errand::MayWait(true)) => Errand::MayWait,
-        Some(ask::Errand::WaitedMs(ms)) => Errand::HasWaited(ms.try_into().unwrap_or(u16::MAX)),
-        Some(ask::Errand::Foreign(demand)) => Errand::Foreign(
+pub(super) fn decode_loan_role(loan_role: Option<ask::LoanRole>) -> Result<LoanRole, WireError> {
+    Ok(match loan_role {
+        None | Some(ask::LoanRole::MayWait(false)) => LoanRole::Local,
+        Some(ask::LoanRole::MayWait(true)) => LoanRole::MayWait,
+        Some(ask::LoanRole::WaitedMs(ms)) => LoanRole::HasWaited(ms.try_into().unwrap_or(u16::MAX)),
+        Some(ask::LoanRole::Foreign(demand)) => LoanRole::Foreign(
             required(decode_region(demand.region), "Demand.region")?,
             decode_demand(demand)?,
         ),

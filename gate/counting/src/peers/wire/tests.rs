@@ -3,7 +3,7 @@
 use std::num::NonZeroU32;
 
 use weir_gate_core::{
-    Bucket, Call, Counter, Demand, Errand, Grant, MAX_COUNTERS_PER_MESSAGE, Purpose, Record,
+    Bucket, Call, Counter, Demand, Grant, LoanRole, MAX_COUNTERS_PER_MESSAGE, Purpose, Record,
     RecordKind, RegionId, Reply, Window,
 };
 use weir_model::{
@@ -74,7 +74,7 @@ fn messages_survive_the_wire() {
         wanted: 9,
         slot: 10,
         hops: 2,
-        errand: Errand::Foreign(REGION, DEMAND),
+        loan_role: LoanRole::Foreign(REGION, DEMAND),
     };
     let outcome = Outcome {
         verdict: Verdict::TooManyKeys,
@@ -115,9 +115,9 @@ fn messages_survive_the_wire() {
             ..ask
         },
     };
-    let with_errand = |errand| Message::Ask {
+    let with_loan_role = |loan_role| Message::Ask {
         id: 1,
-        ask: Ask { errand, ..ask },
+        ask: Ask { loan_role, ..ask },
     };
     for message in [
         ask_for(Limit::Quota {
@@ -180,9 +180,9 @@ fn messages_survive_the_wire() {
         },
         Message::Table(Shared::new(table())),
         Message::Ask { id: 1, ask },
-        with_errand(Errand::Local),
-        with_errand(Errand::MayWait),
-        with_errand(Errand::HasWaited(7)),
+        with_loan_role(LoanRole::Local),
+        with_loan_role(LoanRole::MayWait),
+        with_loan_role(LoanRole::HasWaited(7)),
         Message::Answer {
             id: 2,
             answer: None,

@@ -24,7 +24,7 @@ pub struct Documents<'t> {
 
 /// The relation of an experiment to the documents in force.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum Comparability {
     /// All entries that it compares are still those of its first arm.
     Comparable,
     /// They are those of the arm at this position.
@@ -69,7 +69,7 @@ impl<'t> Documents<'t> {
 
     /// Compares the entries of an experiment with those in force.
     #[must_use]
-    pub fn standing(&self, experiment: &Experiment) -> Standing {
+    pub fn standing(&self, experiment: &Experiment) -> Comparability {
         let is_in_force = |arm: &Arm| {
             entries_of(experiment, arm)
                 .all(|((section, name), keys)| self.outline(section).has(section, name, keys))
@@ -80,10 +80,10 @@ impl<'t> Documents<'t> {
             unchanged => unchanged.is_ok(),
         };
         match experiment.arms.iter().position(is_in_force) {
-            Some(0) if !experiment.arms.iter().all(is_valid) => Standing::Superseded,
-            Some(0) => Standing::Comparable,
-            Some(arm) => Standing::Adopted(arm),
-            None => Standing::Superseded,
+            Some(0) if !experiment.arms.iter().all(is_valid) => Comparability::Superseded,
+            Some(0) => Comparability::Comparable,
+            Some(arm) => Comparability::Adopted(arm),
+            None => Comparability::Superseded,
         }
     }
 

@@ -14,6 +14,6 @@ mod splittable;
 mod users;
 
 pub use arm::no_such;
-pub use documents::{Documents, Standing, edited_requests, with_arms};
+pub use documents::{Comparability, Documents, edited_requests, with_arms};
 pub use rollout::rollout;
 pub use root::{LENGTHS, check, is_experiment_file, length, share};

@@ -120,13 +120,13 @@ fn percent(text: &str) -> Result<u32, Diagnostic> {
         match whole_part(text, 100) {
             Some(0) => "a region without a portion would refuse all that a worldwide limit counts"
                 .to_owned(),
-            Some(Places::WHEEL) => "each of the other regions needs at least 1%".to_owned(),
+            Some(Places::COUNT) => "each of the other regions needs at least 1%".to_owned(),
             Some(percent) => return Ok(percent),
             None => {
                 // Both 40 and 0.4 mean 40 %.
                 let with_sign = format!("{text}%");
                 let meant = whole_part(&with_sign, 100).or_else(|| whole_part(&with_sign, 10_000));
-                match meant.filter(|percent| (1..Places::WHEEL).contains(percent)) {
+                match meant.filter(|percent| (1..Places::COUNT).contains(percent)) {
                     Some(percent) => format!("write \"{percent}%\""),
                     None => "write it like \"40%\"; three equal regions have 34%, 33% and 33%"
                         .to_owned(),
@@ -193,16 +193,16 @@ fn check_sum(regions: &[RegionText<'_>]) {
     let sum: u32 = portions.iter().map(|percent| percent.meaning).sum();
     if let Some(last) = portions.last()
         && portions.len() == regions.len()
-        && sum != Places::WHEEL
+        && sum != Places::COUNT
     {
-        let change = if sum < Places::WHEEL {
+        let change = if sum < Places::COUNT {
             "raise"
         } else {
             "lower"
         };
         last.value.error(
             Diagnostic::new(format!("the portions add up to {sum}%, expected 100%")).suggest(
-                format!("{change} them by {}% in all", sum.abs_diff(Places::WHEEL)),
+                format!("{change} them by {}% in all", sum.abs_diff(Places::COUNT)),
             ),
         );
     }

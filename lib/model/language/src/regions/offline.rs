@@ -10,7 +10,7 @@ use super::shortfall::{Clients, WorldwideLimit};
 use crate::{Diagnostic, Document, Problem, Severity, Table, check_with_portion};
 
 /// The most that the smallest region of a world can have.
-const HALF: u32 = Places::WHEEL / 2;
+const HALF: u32 = Places::COUNT / 2;
 
 /// Returns the problems of the worldwide limits in a packet limits file, whose content is `policy`.
 #[must_use]

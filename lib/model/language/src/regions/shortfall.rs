@@ -233,10 +233,10 @@ fn largest_part(parts: &[(&str, Places)], total: u32) -> u32 {
     let of_key = |first: u32| {
         parts
             .iter()
-            .map(|(_, places)| places.deal(total, first.into()))
+            .map(|(_, places)| places.part_of(total, first.into()))
             .max()
     };
-    (0..Places::WHEEL)
+    (0..Places::COUNT)
         .filter_map(of_key)
         .min()
         .unwrap_or_default()

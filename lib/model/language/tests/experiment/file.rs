@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use weir_language::{
     Severity,
-    experiment::{Documents, Standing, check, edited_requests, is_experiment_file, with_arms},
+    experiment::{Comparability, Documents, check, edited_requests, is_experiment_file, with_arms},
     requests,
 };
 use weir_model::{
@@ -71,32 +71,36 @@ fn an_arm_changes_only_what_it_names() {
 fn only_a_change_of_its_entries_ends_an_experiment() {
     let without_service = REQUESTS.replace("login-v2", "other");
     let standing = Documents::new(LIMITS, &without_service).standing(&login(&[]).value.unwrap());
-    assert_eq!(standing, Standing::Superseded);
+    assert_eq!(standing, Comparability::Superseded);
     let experiment = login(&[(ROUTE, "")]).into_result().unwrap();
     for (old, new, standing) in [
-        ("1M packets", "2M packets", Standing::Comparable),
+        ("1M packets", "2M packets", Comparability::Comparable),
         (
             "per.source_v4 = 32",
             "per = {source_v4=32}",
-            Standing::Comparable,
+            Comparability::Comparable,
         ),
         (
             "'login-per-client'  # a comment",
             "\"login-per-client\"",
-            Standing::Comparable,
+            Comparability::Comparable,
         ),
         // `weir apply` adds this to the text that an earlier release has stored.
-        ("burst", "on_expiry = 'keep'\nburst", Standing::Comparable),
-        ("60 packets", "20 packets", Standing::Adopted(1)),
-        ("60 packets", "30 packets", Standing::Superseded),
-        ("443", "444", Standing::Superseded),
-        ("login-per-client", "renamed", Standing::Superseded),
+        (
+            "burst",
+            "on_expiry = 'keep'\nburst",
+            Comparability::Comparable,
+        ),
+        ("60 packets", "20 packets", Comparability::Adopted(1)),
+        ("60 packets", "30 packets", Comparability::Superseded),
+        ("443", "444", Comparability::Superseded),
+        ("login-per-client", "renamed", Comparability::Superseded),
     ] {
         let limits = LIMITS.replace(old, new);
         let documents = Documents::new(&limits, REQUESTS);
         assert_eq!(documents.standing(&experiment), standing, "{new}");
         let is_refused = documents.limits_with(&experiment.arms[1].edits).is_err();
-        assert_eq!(is_refused, standing == Standing::Superseded, "{new}");
+        assert_eq!(is_refused, standing == Comparability::Superseded, "{new}");
     }
 }
 

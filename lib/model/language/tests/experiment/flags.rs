@@ -6,7 +6,7 @@ use proptest::{prelude::*, test_runner::RngSeed};
 use serde_json::{Value, json};
 use weir_language::{
     Outcome,
-    experiment::{Documents, Standing, check, edited_requests, rollout},
+    experiment::{Comparability, Documents, check, edited_requests, rollout},
     requests::{self, Scope, is_requests_file},
 };
 use weir_model::{
@@ -162,7 +162,7 @@ fn metrics_have_a_window_and_no_warm_up() {
     let edit = Documents::of_requests(&edge("'classic'")).edit_for(&experiment, 1);
     assert_eq!(
         Documents::of_requests(&(ROUTE.to_owned() + &edit)).standing(&experiment),
-        Standing::Adopted(1)
+        Comparability::Adopted(1)
     );
 }
 

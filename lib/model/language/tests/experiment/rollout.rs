@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use weir_language::{
     Scope,
-    experiment::{Documents, Standing, edited_requests, rollout},
+    experiment::{Comparability, Documents, edited_requests, rollout},
     requests,
 };
 use weir_model::{
@@ -54,7 +54,7 @@ fn the_new_arm_is_the_new_file() {
     let experiment = to(1000, &limits).unwrap();
     assert_eq!(
         Documents::new(&stored, REQUESTS).standing(&experiment),
-        Standing::Adopted(1)
+        Comparability::Adopted(1)
     );
 
     let text = REQUESTS

@@ -53,7 +53,7 @@ async fn follow_record(world: World, state: RegionState, store: BanStore) {
         let Some(fleet) = region.fleet.filter(|fleet| *fleet != state.fleet()) else {
             continue;
         };
-        let follower = Follower {
+        let follower = RegionFollower {
             world: world.clone(),
             store: store.clone(),
             writer: Writer {
@@ -68,7 +68,7 @@ async fn follow_record(world: World, state: RegionState, store: BanStore) {
 }
 
 /// Follows one region.
-struct Follower {
+struct RegionFollower {
     world: World,
     store: BanStore,
     writer: Writer,
@@ -76,7 +76,7 @@ struct Follower {
     turn: Arc<Mutex<()>>,
 }
 
-impl Follower {
+impl RegionFollower {
     /// Receives and stores side by side, so that one write covers all updates that have come during the last.
     async fn run(self) -> Option<()> {
         let mut copy = self.store.copy();

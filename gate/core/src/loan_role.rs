@@ -19,7 +19,7 @@ pub struct Demand {
     pub window_end_s: u64,
     /// Its wall clock, in the same unit.
     pub unix_s: u64,
-    /// The meaning of a call that asks for no tokens. Releases up to 0.8.0 ignore it, and only state their tokens.
+    /// The meaning of a call that asks for no tokens. Release 0.8.0 ignores it, and only states its tokens.
     pub notice: Option<Notice>,
 }
 
@@ -36,8 +36,8 @@ pub enum Notice {
 
 /// The relation of a request to other regions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Errand {
-    /// It is decided by this region's tokens. Gates before release 0.7 send only such requests.
+pub enum LoanRole {
+    /// It is decided by this region's tokens.
     #[default]
     Local,
     /// It may wait for another region.

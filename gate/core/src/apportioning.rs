@@ -1,7 +1,7 @@
 //! A region's part of a worldwide limit.
 //!
-//! The gate that makes a charge deals, so blocks, shares and headers see an ordinary, smaller limit. Its portion may be
-//! outdated, and its clock in another window. So the charge keeps the whole number, and the owner deals again
+//! The gate that makes a charge apportions it, so blocks, shares and headers see an ordinary, smaller limit. Its portion may be
+//! outdated, and its clock in another window. So the charge keeps the whole number, and the owner apportions it again
 //! by the portion that came with its lease (rule 25).
 
 use core::{num::NonZeroU64, time::Duration};
@@ -28,7 +28,7 @@ impl Charge {
     /// Returns the charge of a worldwide limit with this region's part in place of the whole numbers, at the wall time
     /// `unix`. Outside a world there is no portion, and the numbers stay.
     #[must_use]
-    pub fn dealt(mut self, portion: Option<&Portion>, unix: Duration) -> Self {
+    pub fn apportioned(mut self, portion: Option<&Portion>, unix: Duration) -> Self {
         let whole = self.limit.size();
         let seed_check = portion.map_or(0, |portion| check_of(portion.seed));
         self.sharing = Sharing::World {
@@ -40,16 +40,16 @@ impl Charge {
             let places = places_at(portion, self.limit, unix);
             self.limit = reduced(
                 stretched(self.limit),
-                places.deal(whole, self.key.unscoped_hash()),
+                places.part_of(whole, self.key.unscoped_hash()),
             );
         }
         self
     }
 
-    /// Reverses [`Self::dealt`]. The rate is the lowest one with this part, so it is never above the true one, and it is
+    /// Reverses [`Self::apportioned`]. The rate is the lowest one with this part, so it is never above the true one, and it is
     /// exact unless a region has less than one in `PERIODS` tokens of the burst.
     #[must_use]
-    pub fn undealt(mut self) -> Self {
+    pub fn whole(mut self) -> Self {
         let (Sharing::World { whole, .. }, true) = (self.sharing, self.is_in_world()) else {
             return self;
         };
@@ -68,7 +68,7 @@ impl Charge {
         self
     }
 
-    /// Returns a charge that was [dealt](Self::dealt) with the family of its key.
+    /// Returns a charge that was [apportioned](Self::apportioned) with the family of its key.
     #[must_use]
     pub const fn in_family(mut self, of_key: Family) -> Self {
         if let Sharing::World { family, .. } = &mut self.sharing {
@@ -93,7 +93,7 @@ impl Charge {
 
     /// Returns the tokens that some places get of a charge with the whole numbers.
     pub(crate) const fn part_of(&self, places: Places) -> u32 {
-        places.deal(self.limit.size(), self.key.unscoped_hash())
+        places.part_of(self.limit.size(), self.key.unscoped_hash())
     }
 }
 
@@ -113,7 +113,7 @@ pub(crate) fn confine(charge: &mut Charge, portion: &Portion, table: &Table, now
         let end = unix.saturating_add(table.read(charge.with_hits(0), now).reset);
         unix = end.saturating_sub(Duration::from_secs(1));
     }
-    let part = places_at(portion, charge.limit, unix).deal(whole, charge.key.unscoped_hash());
+    let part = places_at(portion, charge.limit, unix).part_of(whole, charge.key.unscoped_hash());
     charge.limit = reduced(charge.limit, part);
     seed_check == check_of(portion.seed)
 }

@@ -1,12 +1,12 @@
-//! The wheel of a world, and portions over time. The model checker and the simulator test rule 25.
+//! The places of a world, and portions over time. The model checker and the simulator test rule 25.
 
 use proptest::prelude::*;
 use weir_model::regions::{MAX_REGIONS, Places, Portion, WorldSeed};
 
 /// Returns from 2 to 16 portions that add up to 100.
 fn percents() -> impl Strategy<Value = Vec<u32>> {
-    prop::collection::btree_set(1..Places::WHEEL, 1..MAX_REGIONS).prop_map(|cuts| {
-        let ends = Vec::from_iter([0].into_iter().chain(cuts).chain([Places::WHEEL]));
+    prop::collection::btree_set(1..Places::COUNT, 1..MAX_REGIONS).prop_map(|cuts| {
+        let ends = Vec::from_iter([0].into_iter().chain(cuts).chain([Places::COUNT]));
         ends.windows(2).map(|pair| pair[1] - pair[0]).collect()
     })
 }
@@ -15,14 +15,14 @@ proptest! {
     #![proptest_config(ProptestConfig { rng_seed: prop::test_runner::RngSeed::Fixed(25), ..ProptestConfig::default() })]
 
     #[test]
-    fn dealt_tokens_add_up_and_are_even(percents in percents(), total in 0..u32::MAX, hash: u64) {
+    fn apportioned_tokens_add_up_and_are_even(percents in percents(), total in 0..u32::MAX, hash: u64) {
         let parts = Places::divide(&percents);
-        prop_assert_eq!(parts.iter().map(|part| part.deal(total, hash)).sum::<u32>(), total);
+        prop_assert_eq!(parts.iter().map(|part| part.part_of(total, hash)).sum::<u32>(), total);
         for (part, percent) in parts.into_iter().zip(percents) {
             prop_assert_eq!(part.percent(), percent);
-            prop_assert!(part.deal(total + 1, hash) >= part.deal(total, hash));
+            prop_assert!(part.part_of(total + 1, hash) >= part.part_of(total, hash));
             let fair = f64::from(total) * f64::from(percent) / 100.0;
-            prop_assert!((f64::from(part.deal(total, hash)) - fair).abs() < 3.0);
+            prop_assert!((f64::from(part.part_of(total, hash)) - fair).abs() < 3.0);
         }
     }
 

@@ -10,7 +10,7 @@ use alloc::{
 
 use weir_model::{
     message::Shared,
-    partition::{Gap, Gate, Heritage, Row, StoreId, Table, Version},
+    partition::{Gap, Gate, Row, StoreId, Table, TableOrigin, Version},
 };
 
 use super::rows;
@@ -53,10 +53,10 @@ pub(super) fn continued(
     spare: Gate,
     unix_s: u64,
 ) -> Table {
-    let since_s = unix_s.max(earlier.heritage.since_s.saturating_add(1));
+    let since_s = unix_s.max(earlier.origin.since_s.saturating_add(1));
     let mut table = Table {
         version,
-        heritage: Heritage {
+        origin: TableOrigin {
             since_s,
             source: earlier.position(),
         },
@@ -80,8 +80,8 @@ pub(super) fn continued(
 /// Returns true if a table of the earlier fleet is newer than the one that `table` has continued.
 pub(super) fn is_overlooked(earlier: &Table, table: &Table) -> bool {
     earlier.seed == table.seed
-        && earlier.heritage.since_s < table.heritage.since_s
-        && earlier.position() > table.heritage.source
+        && earlier.origin.since_s < table.origin.since_s
+        && earlier.position() > table.origin.source
 }
 
 /// Lets the rows await the files that an [overlooked](is_overlooked) table names, in place of those of the older
@@ -93,11 +93,11 @@ pub(super) fn catch_up(
     sender: StoreId,
     has_joined: impl Fn(StoreId) -> bool,
 ) {
-    let Heritage { since_s, source } = table.heritage;
-    table.heritage.source = earlier.position();
+    let TableOrigin { since_s, source } = table.origin;
+    table.origin.source = earlier.position();
     table.version.change += 1;
     for ((_, row), (_, then)) in table.rows.iter_mut().zip(&earlier.rows) {
-        if (earlier.heritage.since_s, then.version) <= source {
+        if (earlier.origin.since_s, then.version) <= source {
             continue;
         }
         let last = Gap {
@@ -129,7 +129,7 @@ fn still_missing(
 }
 
 /// Returns true if a gap stems from the earlier fleet, and its hosts still have time to become members.
-pub(super) fn is_awaited(gap: &Gap, heritage: Heritage, unix_s: u64) -> bool {
-    (1..=heritage.since_s).contains(&gap.until_s)
-        && unix_s < heritage.since_s.saturating_add(MAX_WAIT_S)
+pub(super) fn is_awaited(gap: &Gap, origin: TableOrigin, unix_s: u64) -> bool {
+    (1..=origin.since_s).contains(&gap.until_s)
+        && unix_s < origin.since_s.saturating_add(MAX_WAIT_S)
 }

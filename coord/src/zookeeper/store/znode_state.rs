@@ -11,7 +11,7 @@ use crate::zookeeper::table::History;
 /// ZooKeeper's counters go back when it loses data, and its clock may go back when its leader changes. So a state
 /// is older than another only if neither shows that it is newer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Revision {
+pub struct ZnodeState {
     /// The time of the last change by ZooKeeper's clock, in milliseconds since 1970; 0 if it is unknown.
     pub(super) changed_at_ms: i64,
     /// The time of the znode's creation, which identifies it.
@@ -28,7 +28,7 @@ pub struct Revision {
     pub(super) has_table: bool,
 }
 
-impl Revision {
+impl ZnodeState {
     /// The state of a missing znode, which is before all others.
     pub(in crate::zookeeper) const MISSING: Self = Self {
         changed_at_ms: -1,
@@ -92,8 +92,8 @@ impl Revision {
 mod tests {
     use super::*;
 
-    const fn revision(created_at_ms: i64, changed_at_ms: i64, changes: i64) -> Revision {
-        Revision {
+    const fn revision(created_at_ms: i64, changed_at_ms: i64, changes: i64) -> ZnodeState {
+        ZnodeState {
             changed_at_ms,
             created_at_ms,
             changes,
@@ -106,7 +106,7 @@ mod tests {
     #[test]
     fn only_a_state_that_lacks_changes_is_behind() {
         let known = revision(10, 50, 8);
-        let recovered = |changed_at_ms, changes| Revision {
+        let recovered = |changed_at_ms, changes| ZnodeState {
             is_recovered: true,
             ..revision(10, changed_at_ms, changes)
         };
@@ -119,7 +119,7 @@ mod tests {
                 false,
             ),
             ("a change by an older node", revision(10, 50, 9), false),
-            ("an empty ZooKeeper", Revision::MISSING, true),
+            ("an empty ZooKeeper", ZnodeState::MISSING, true),
             ("an older copy", revision(10, 40, 6), true),
             (
                 "a copy without an older node's change",
@@ -133,12 +133,12 @@ mod tests {
         ] {
             assert_eq!(found.is_behind(known), expected, "{case}");
         }
-        assert!(recovered(50, 1).is_behind(Revision {
+        assert!(recovered(50, 1).is_behind(ZnodeState {
             has_table: true,
             ..known
         }));
-        assert!(Revision::MISSING.is_behind(Revision::default()));
-        assert!(!Revision::MISSING.is_behind(Revision::MISSING));
-        assert!(!known.is_behind(Revision::default()));
+        assert!(ZnodeState::MISSING.is_behind(ZnodeState::default()));
+        assert!(!ZnodeState::MISSING.is_behind(ZnodeState::MISSING));
+        assert!(!known.is_behind(ZnodeState::default()));
     }
 }

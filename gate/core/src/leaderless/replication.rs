@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use weir_model::partition::{GateId, Partition};
 
-use super::state::Members;
+use super::state::Leaderless;
 use crate::{
     counter::Counter,
     key::Key,
@@ -15,7 +15,7 @@ use crate::{
     time::Time,
 };
 
-impl Members {
+impl Leaderless {
     /// Sends the changes of the last tick.
     pub(crate) fn tick(&mut self, owned: &Table, links: &mut Links, now: Time) {
         self.copy_budget = COPY_BUDGET;

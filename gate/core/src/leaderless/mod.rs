@@ -15,4 +15,4 @@ mod replication;
 mod snapshot;
 mod state;
 
-pub(crate) use state::Members;
+pub(crate) use state::Leaderless;

@@ -28,7 +28,7 @@ const MIN_PART_BYTES: usize = 4 << 10;
 
 /// The account of one body. It needs no memory for a body that is one small part.
 #[derive(Default)]
-pub(crate) struct Ration(Option<Arc<Unsent>>);
+pub(crate) struct Backlog(Option<Arc<Unsent>>);
 
 #[derive(Default)]
 struct Unsent {
@@ -42,7 +42,7 @@ struct Part {
     _holding: Option<Holding>,
 }
 
-impl Ration {
+impl Backlog {
     /// Waits until the receiver has taken enough for the next part to be read.
     pub(crate) fn poll_room(&self, budget: &Budget, cx: &Context<'_>) -> Poll<()> {
         let Some(unsent) = &self.0 else {
@@ -126,11 +126,11 @@ mod tests {
             (0, 1, 2),
             (1 << 30, 16 << 10, 4),
         ] {
-            let (budget, mut ration) = (Budget::new(max), Ration::default());
+            let (budget, mut backlog) = (Budget::new(max), Backlog::default());
             let mut slices = Vec::new();
-            while ration.poll_room(&budget, &cx).is_ready() {
+            while backlog.poll_room(&budget, &cx).is_ready() {
                 slices.push(
-                    ration
+                    backlog
                         .issue(vec![0; part_bytes].into(), false, &budget)
                         .slice(..1),
                 );
@@ -141,7 +141,7 @@ mod tests {
                 (expected - 1) * part_bytes.max(MIN_PART_BYTES)
             );
             slices.clear();
-            assert!(ration.poll_room(&budget, &cx).is_ready() && budget.held() == 0);
+            assert!(backlog.poll_room(&budget, &cx).is_ready() && budget.held() == 0);
         }
     }
 }

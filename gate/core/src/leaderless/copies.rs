@@ -12,7 +12,7 @@ const RETENTION: Duration = Duration::from_secs(10);
 
 /// The owner's last word on this server's copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Standing {
+enum CopyState {
     Unknown,
     /// The copy lacks only the changes of the last tick.
     Current,
@@ -23,7 +23,7 @@ enum Standing {
 #[derive(Debug)]
 pub(crate) struct Copies {
     pub(crate) table: Table,
-    standings: Vec<Standing>,
+    standings: Vec<CopyState>,
     /// The partitions with counts that their owners may lack. Such a count is neither lowered nor dropped.
     pub(super) unsent: BTreeSet<Partition>,
 }
@@ -32,19 +32,19 @@ impl Copies {
     pub(super) fn new(max_keys: usize) -> Self {
         Self {
             table: Table::new(max_keys),
-            standings: vec![Standing::Unknown; PARTITIONS],
+            standings: vec![CopyState::Unknown; PARTITIONS],
             unsent: BTreeSet::new(),
         }
     }
 
     pub(super) fn is_current(&self, partition: Partition) -> bool {
-        self.standings[partition.index()] == Standing::Current
+        self.standings[partition.index()] == CopyState::Current
     }
 
     pub(super) fn set_current(&mut self, partition: Partition, is_current: bool) {
         self.standings[partition.index()] = match is_current {
-            true => Standing::Current,
-            false => Standing::Unknown,
+            true => CopyState::Current,
+            false => CopyState::Unknown,
         };
     }
 
@@ -52,11 +52,11 @@ impl Copies {
     pub(super) fn dismiss(&mut self, partition: Partition, now: Duration) -> bool {
         let standing = &mut self.standings[partition.index()];
         match *standing {
-            Standing::UnneededSince(since) if !self.unsent.contains(&partition) => {
+            CopyState::UnneededSince(since) if !self.unsent.contains(&partition) => {
                 now >= since + RETENTION
             }
             _ => {
-                *standing = Standing::UnneededSince(now);
+                *standing = CopyState::UnneededSince(now);
                 false
             }
         }

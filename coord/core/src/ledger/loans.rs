@@ -2,9 +2,9 @@
 
 use weir_model::{Amount, LimitId, NodeId, Scale};
 
-use super::{Book, page::Page, set_flag};
+use super::{Ledger, page::Page, set_flag};
 
-impl Book {
+impl Ledger {
     /// Sets the amount of a limit that another region may use, in the units of its page. The limit gets a page if it
     /// has none.
     pub(crate) fn set_lent(
@@ -21,12 +21,12 @@ impl Book {
         }
     }
 
-    /// Changes the budget of an active limit until the next [`Book::begin_limit`].
+    /// Changes the budget of an active limit until the next [`Ledger::begin_limit`].
     pub(crate) fn set_budget(&mut self, limit: LimitId, budget: Amount) {
         if let Some(slot) = self.limit_slot(limit)
             && core::mem::replace(&mut self.pages[slot.index()].budget, budget) != budget
         {
-            set_flag(&mut self.flags.0.limits, slot.index());
+            set_flag(&mut self.flags.limits, slot.index());
         }
     }
 

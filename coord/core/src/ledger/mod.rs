@@ -34,7 +34,7 @@ use weir_model::{
 
 pub use crate::slots::{LimitSlot, NodeSlot};
 use crate::{
-    record::EnvelopeRecord,
+    record::Register,
     slots::{Cached, Slots},
 };
 pub use account::Change;
@@ -48,7 +48,7 @@ pub use page::{Entry, Holding};
 /// Limits and nodes have slots, dense indexes into all tables. A node keeps its slot for the
 /// lifetime of the ledger, which is a term; a limit keeps it as long as it has a page.
 #[derive(Clone, Debug, Default, Hash)]
-pub struct Book {
+pub struct Ledger {
     limits: Slots<LimitId>,
     nodes: Slots<NodeId>,
     /// Indexed by limit.
@@ -94,14 +94,14 @@ pub struct LimitTotals {
     pub is_over_budget: bool,
 }
 
-impl Book {
+impl Ledger {
     /// Returns the slot of a limit; `None` if it is not in the ledger.
     #[must_use]
     pub fn limit_slot(&self, limit: LimitId) -> Option<LimitSlot> {
         self.limits.find(limit).map(LimitSlot)
     }
 
-    /// Returns the slot of a limit, like [`Book::limit_slot`], but faster for limits that arrive in
+    /// Returns the slot of a limit, like [`Ledger::limit_slot`], but faster for limits that arrive in
     /// the order of their slots.
     pub(crate) fn limit_slot_after(&self, limit: LimitId, after: &mut u32) -> Option<LimitSlot> {
         self.limits.find_after(limit, after).map(LimitSlot)
@@ -159,15 +159,15 @@ impl Book {
         let page = &mut self.pages[limit.index()];
         let changed = page.change(node, self.next, || account.most(limit), change);
         if changed.is_first_change {
-            self.change_log.0.add(self.next, node, limit);
+            self.change_log.add(self.next, node, limit);
         }
         if changed.bound || changed.latest {
-            set_flag(&mut self.flags.0.limits, limit.index());
+            set_flag(&mut self.flags.limits, limit.index());
         }
         changed
     }
 
-    /// Changes an entry like [`Book::change`], for causes other than proposals and
+    /// Changes an entry like [`Ledger::change`], for causes other than proposals and
     /// acknowledgements.
     fn revise(
         &mut self,
@@ -176,8 +176,8 @@ impl Book {
         change: impl FnOnce(&mut HoldingDetails, &mut Entry),
     ) {
         self.change(limit, node, change);
-        set_flag(&mut self.flags.0.floors, node.index());
-        set_flag(&mut self.flags.0.latest, node.index());
+        set_flag(&mut self.flags.floors, node.index());
+        set_flag(&mut self.flags.latest, node.index());
     }
 
     /// Ends proposal `generation`. Later changes appear in the register of the next one.
@@ -186,7 +186,7 @@ impl Book {
     }
 
     /// Adopts the record of an older leader. All of its leases end by `leases_end`.
-    pub fn adopt(&mut self, record: &EnvelopeRecord, leases_end: Nanos) {
+    pub fn adopt(&mut self, record: &Register, leases_end: Nanos) {
         for node in &record.nodes {
             let slot = self.account(node.node);
             for held in &node.limits {
@@ -336,12 +336,12 @@ impl Book {
         self.pages[limit.index()].hint(node)
     }
 
-    /// Records the change of one limit for one node: the first half of [`Book::propose`]. Calls in
+    /// Records the change of one limit for one node: the first half of [`Ledger::propose`]. Calls in
     /// the order of limits are many times faster than in the order of nodes.
     pub(crate) fn begin_proposal(&mut self, node: NodeSlot, limit: LimitSlot, entry: Entry) {
         let floor = self.pages[limit.index()].holding(node).latest.floor;
         if floor != entry.floor {
-            set_flag(&mut self.flags.0.floors, node.index());
+            set_flag(&mut self.flags.floors, node.index());
         }
         self.change(limit, node, |details, latest| {
             // The previous latest entry stays in the account.
@@ -350,7 +350,7 @@ impl Book {
         });
     }
 
-    /// Completes a proposal to one node: the second half of [`Book::propose`]. `changes` lists
+    /// Completes a proposal to one node: the second half of [`Ledger::propose`]. `changes` lists
     /// every change passed to the first half.
     pub(crate) fn end_proposal(
         &mut self,
@@ -387,7 +387,7 @@ impl Book {
         let page = &self.pages[limit.index()];
         let (latest, settled) = (page.holding(node).latest, page.details(node).settled);
         if entry.floor != latest.floor || entry.floor != settled.floor {
-            set_flag(&mut self.flags.0.floors, node.index());
+            set_flag(&mut self.flags.floors, node.index());
         }
         let changed = self.change(limit, node, |details, _| {
             // All earlier entries are superseded.
@@ -395,7 +395,7 @@ impl Book {
             details.unanswered -= 1;
         });
         if changed.latest {
-            set_flag(&mut self.flags.0.latest, node.index());
+            set_flag(&mut self.flags.latest, node.index());
         }
     }
 
@@ -508,7 +508,7 @@ impl Book {
             .map(|(limit, _)| limit)
     }
 
-    /// Returns true if the limit is one of [`Book::over_budget`].
+    /// Returns true if the limit is one of [`Ledger::over_budget`].
     #[must_use]
     pub fn is_over_budget(&self, limit: LimitId) -> bool {
         self.limit_slot(limit)
@@ -518,31 +518,31 @@ impl Book {
     /// Marks a limit for a new plan.
     pub(crate) fn mark_limit(&mut self, limit: LimitId) {
         if let Some(slot) = self.limit_slot(limit) {
-            set_flag(&mut self.flags.0.limits, slot.index());
+            set_flag(&mut self.flags.limits, slot.index());
         }
     }
 
     /// Returns true if the envelopes, the latest entries or the budget of a limit changed since the
     /// flag was last [taken](Self::take_limit_flag).
     pub(crate) fn has_limit_flag(&self, limit: LimitSlot) -> bool {
-        let flag = self.flags.0.limits.get(limit.index());
+        let flag = self.flags.limits.get(limit.index());
         flag.is_some_and(|flag| *flag)
     }
 
-    /// Returns and clears the flag of [`Book::has_limit_flag`].
+    /// Returns and clears the flag of [`Ledger::has_limit_flag`].
     pub(crate) fn take_limit_flag(&mut self, limit: LimitSlot) -> bool {
-        take_flag(&mut self.flags.0.limits, limit.index())
+        take_flag(&mut self.flags.limits, limit.index())
     }
 
     /// Returns true if a reserved floor or a floor that the node may hold changed since the last
     /// call.
     pub(crate) fn take_floor_flag(&mut self, node: NodeSlot) -> bool {
-        take_flag(&mut self.flags.0.floors, node.index())
+        take_flag(&mut self.flags.floors, node.index())
     }
 
     /// Returns true if a latest entry of a node changed other than by a proposal since the last
     /// call.
     pub(crate) fn take_latest_flag(&mut self, node: NodeSlot) -> bool {
-        take_flag(&mut self.flags.0.latest, node.index())
+        take_flag(&mut self.flags.latest, node.index())
     }
 }

@@ -7,10 +7,10 @@ use weir_model::{
     prefetch::{BATCH_SIZE, fetch},
 };
 
-use super::{Book, LimitSlot, NodeSlot};
+use super::{Ledger, LimitSlot, NodeSlot};
 use crate::record::{LimitEnvelope, NodeEnvelope};
 
-impl Book {
+impl Ledger {
     /// Returns the entries that changed since proposal `base`, or all entries without a base.
     /// Nodes, and the limits of each node, are ordered by identity.
     #[must_use]
@@ -36,7 +36,7 @@ impl Book {
     /// Returns the nodes whose entry changed since `base`, indexed by limit, each node once.
     fn changed_since(&self, base: Option<Generation>) -> Vec<Vec<NodeSlot>> {
         let mut changed: Vec<Vec<NodeSlot>> = alloc::vec![Vec::new(); self.pages.len()];
-        if let Some(log) = base.and_then(|base| self.change_log.0.since(base)) {
+        if let Some(log) = base.and_then(|base| self.change_log.since(base)) {
             for (generation, entries) in log {
                 for some in entries.chunks(BATCH_SIZE) {
                     fetch(some.iter().map(|(node, limit)| self.hint(*node, *limit)));

@@ -16,7 +16,7 @@ use super::{
 
 const SEED: WorldSeed = WorldSeed([1, 2]);
 
-/// Returns the whole wheel, and the portion that keeps a quarter of it from a time on.
+/// Returns all places, and the portion that keeps a quarter of them from a time on.
 fn lowered_at(ms: u64) -> [Portion; 2] {
     let before = Portion::new(1, SEED, Places::ALL);
     let mut after = before.clone();
@@ -48,13 +48,13 @@ proptest! {
         let tokens = NonZeroU64::new(tokens).unwrap();
         for whole in [quota(burst), Limit::Bucket { seconds, tokens, burst }] {
             let charge = Charge::new(Key([0, hash]), whole, 1);
-            prop_assert_eq!(charge.dealt(None, START).limit, whole);
+            prop_assert_eq!(charge.apportioned(None, START).limit, whole);
             let mut sum = 0;
             for places in Places::divide(&[first, second, 100 - first - second]) {
-                let dealt = charge.dealt(Some(&Portion::new(1, SEED, places)), START);
+                let apportioned = charge.apportioned(Some(&Portion::new(1, SEED, places)), START);
                 let all = Portion::new(1, SEED, Places::ALL);
-                prop_assert_eq!(dealt.undealt(), charge.dealt(Some(&all), START));
-                let part = dealt.limit;
+                prop_assert_eq!(apportioned.whole(), charge.apportioned(Some(&all), START));
+                let part = apportioned.limit;
                 sum += part.size();
                 if let Some(interval) = part.refill_time(1).filter(|_| part.size() > 0) {
                     let fill = u128::from(seconds.get()) * 1_000_000_000 * u128::from(burst);
@@ -76,7 +76,7 @@ fn an_outdated_caller_gets_the_owners_part_of_the_counters_window() {
             is_strict,
             ..strict(quota(100), 1)
         }
-        .dealt(Some(&before), START);
+        .apportioned(Some(&before), START);
         assert_eq!(spend(&mut owner, charge, 6_000), 100);
         assert_eq!(spend(&mut owner, charge, 10_000), 25);
         assert_eq!(spend(&mut owner, charge, 9_000), 0, "the clock is set back");
@@ -87,7 +87,7 @@ fn an_outdated_caller_gets_the_owners_part_of_the_counters_window() {
 fn a_window_before_the_callers_calendar_has_the_least_part() {
     let [before, after] = lowered_at(0);
     let tomorrow = calendars::quota(NonZeroU64::new(DAY_S).unwrap(), Some([24, 48, 72]));
-    let charge = strict(tomorrow, 10).dealt(Some(&before), at_ms(DAY_S * 1_000).unix);
+    let charge = strict(tomorrow, 10).apportioned(Some(&before), at_ms(DAY_S * 1_000).unix);
     let mut owner = owner_with(&after);
     assert_eq!(
         spend(&mut owner, charge, 1_000) * 10,
@@ -108,7 +108,7 @@ fn a_window_with_a_new_start_has_the_parts_of_that_start_and_keeps_each_count() 
         let mut owner = owner_with(&portion);
         [Some([-1, 23, 47]), None].map(|hours| {
             let limit = calendars::quota(NonZeroU64::new(DAY_S).unwrap(), hours);
-            let charge = strict(limit, 10).dealt(Some(&portion), START);
+            let charge = strict(limit, 10).apportioned(Some(&portion), START);
             spend(&mut owner, charge, 0)
         })
     });
@@ -118,8 +118,8 @@ fn a_window_with_a_new_start_has_the_parts_of_that_start_and_keeps_each_count() 
 #[test]
 fn a_bucket_keeps_its_counter_when_the_portion_falls() {
     let [before, after] = lowered_at(0);
-    let [outdated, current] =
-        [&before, &after].map(|portion| strict(bucket(20, 100), 1).dealt(Some(portion), START));
+    let [outdated, current] = [&before, &after]
+        .map(|portion| strict(bucket(20, 100), 1).apportioned(Some(portion), START));
     let mut owner = owner_with(&before);
     assert_eq!(spend(&mut owner, outdated, 0), 100);
     owner.set_portion(&after, at_ms(0));
@@ -134,7 +134,7 @@ fn a_bucket_keeps_its_counter_at_any_rate() {
     let [_, quarter] = lowered_at(0);
     let mut owner = owner_with(&quarter);
     let spent = [1, 1_000_000, 2_000_000, u32::MAX].map(|rate| {
-        let charge = strict(bucket(rate, 100), 1).dealt(Some(&quarter), START);
+        let charge = strict(bucket(rate, 100), 1).apportioned(Some(&quarter), START);
         spend(&mut owner, charge, 0)
     });
     assert_eq!(spent, [25, 0, 0, 0]);
@@ -144,8 +144,10 @@ fn a_bucket_keeps_its_counter_at_any_rate() {
 fn a_region_without_tokens_names_the_time_of_a_refill_or_the_end_of_the_window() {
     let portion = Portion::new(1, SEED, Places::NONE);
     for (limit, seconds) in [(bucket(20, 100), 5), (quota(100), 10)] {
-        let outcome =
-            owner_with(&portion).decide(strict(limit, 1).dealt(Some(&portion), START), at_ms(0));
+        let outcome = owner_with(&portion).decide(
+            strict(limit, 1).apportioned(Some(&portion), START),
+            at_ms(0),
+        );
         assert_eq!(
             (outcome.verdict, outcome.reset.as_secs()),
             (Verdict::Over, seconds)
@@ -158,7 +160,7 @@ fn an_owner_in_a_world_counts_no_worldwide_key_of_another_seed() {
     let mut owner = owner_with(&Portion::new(1, SEED, Places::ALL));
     let charge = strict(quota(100), 1);
     for portion in [None, Some(Portion::new(1, WorldSeed([3, 4]), Places::ALL))] {
-        let outcome = owner.decide(charge.dealt(portion.as_ref(), START), at_ms(0));
+        let outcome = owner.decide(charge.apportioned(portion.as_ref(), START), at_ms(0));
         assert_eq!(outcome.verdict, Verdict::Unavailable);
     }
     assert_eq!(spend(&mut owner, charge, 0), 100);
@@ -170,7 +172,7 @@ proptest! {
     fn the_whole_rate_is_never_overestimated(tokens in 1..100_000_u32, burst in 1..1_000_000_u32) {
         let charge = strict(bucket(tokens, burst), 1);
         let none = Portion::new(1, SEED, Places::NONE);
-        let whole = charge.dealt(Some(&none), START).undealt().limit;
+        let whole = charge.apportioned(Some(&none), START).whole().limit;
         prop_assert_eq!(whole.size(), burst);
         prop_assert!(whole.refill_time(1) >= charge.limit.refill_time(1));
     }

@@ -4,14 +4,14 @@ use alloc::vec::Vec;
 
 use weir_model::{Amount, Generation, Limit, LimitId, Scale};
 
-use super::{Book, Holding, LimitSlot, page::Page, set_flag};
+use super::{Holding, Ledger, LimitSlot, page::Page, set_flag};
 
 /// Maximum number of inactive limits whose pages are kept. Beyond it the page with the smallest
 /// identity is removed; its leases have probably ended by then. The number is at least that of the
 /// leased limits in a policy that a commit can store.
 const MAX_INACTIVE_PAGES: usize = 4_096;
 
-impl Book {
+impl Ledger {
     /// Makes these limits active, and no others. The amounts that nodes may hold stay in the
     /// ledger, in the new units and rounded up, even while a limit is inactive. Returns true if there
     /// were too many inactive ones, so that some are forgotten.
@@ -43,18 +43,18 @@ impl Book {
                 account.rescale(slot, page.scale, scale);
             }
             page.rescale(scale, next);
-            self.change_log.0.forget(next);
-            self.flags.0.latest = alloc::vec![true; self.accounts.len()];
+            self.change_log.forget(next);
+            self.flags.latest = alloc::vec![true; self.accounts.len()];
         }
         page.budget = budget;
         page.is_in_force = true;
-        set_flag(&mut self.flags.0.limits, slot.index());
+        set_flag(&mut self.flags.limits, slot.index());
         slot
     }
 
     /// Marks a limit as changed, so that it is planned again.
     pub(crate) fn flag_limit(&mut self, limit: LimitSlot) {
-        set_flag(&mut self.flags.0.limits, limit.index());
+        set_flag(&mut self.flags.limits, limit.index());
     }
 
     /// Deactivates a limit.
@@ -71,7 +71,7 @@ impl Book {
     /// Converts unanswered entries to settled ones. Proposals no longer include the limit, so
     /// acknowledgements do not cover it. Nodes may hold these amounts until their leases end.
     fn settle(&mut self, limit: LimitSlot) {
-        set_flag(&mut self.flags.0.limits, limit.index());
+        set_flag(&mut self.flags.limits, limit.index());
         for node in self.nodes_of(limit) {
             if self.pages[limit.index()].details(node).unanswered == 0 {
                 continue;

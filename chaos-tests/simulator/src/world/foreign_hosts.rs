@@ -19,7 +19,7 @@ const FLEETS: [FleetId; 2] = [
 
 /// A host that waits outside the fleet.
 #[derive(Debug)]
-pub(crate) struct Stranger {
+pub(crate) struct ForeignHost {
     home: Home,
     since: Nanos,
 }
@@ -36,9 +36,9 @@ impl World {
             voters: vec![node],
             members: vec![node],
         };
-        self.strangers.insert(
+        self.foreign_hosts.insert(
             host,
-            Stranger {
+            ForeignHost {
                 home,
                 since: self.now,
             },
@@ -49,7 +49,7 @@ impl World {
 
     /// Takes the next step of a stranger, as the ZooKeeper shell does. Returns false for other hosts.
     pub(crate) fn stays_outside(&mut self, host: usize) -> bool {
-        let Some(Stranger { home, since }) = self.strangers.get(&host) else {
+        let Some(ForeignHost { home, since }) = self.foreign_hosts.get(&host) else {
             return false;
         };
         if !self.reaches_zookeeper(host) {
@@ -79,7 +79,7 @@ impl World {
         match judge(home, &found, self.now - *since) {
             Verdict::Wait => {}
             Verdict::SetAside => {
-                self.strangers.remove(&host);
+                self.foreign_hosts.remove(&host);
                 self.kill(host, true, Duration::ZERO);
                 self.hosts[host].machine.disk.lose();
             }

@@ -26,7 +26,7 @@ use crate::{
 /// Invariant: after [`Self::settle`], the counters of a partition are in `Counts::elastic` if this server owns it,
 /// and in `copies` otherwise.
 #[derive(Debug)]
-pub(crate) struct Members {
+pub(crate) struct Leaderless {
     me: GateId,
     phase: Phase,
     pub(super) owners: Owners,
@@ -46,7 +46,7 @@ pub(crate) struct Members {
     pub(super) copy_budget: usize,
 }
 
-impl Members {
+impl Leaderless {
     pub(crate) fn new(me: GateId, max_keys: usize) -> Self {
         Self {
             me,
