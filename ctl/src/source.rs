@@ -28,7 +28,7 @@ pub(crate) enum Source {
 pub(crate) enum SourceError {
     #[error("{name}: {error}")]
     Unreadable { name: String, error: io::Error },
-    #[error("{name}:{}: {error}", error.line)]
+    #[error("{name}:{}: {error}", error.line())]
     NoText {
         name: String,
         error: weir_language::NoText,
@@ -75,6 +75,12 @@ impl Source {
     pub(crate) fn decode(&self, bytes: Vec<u8>) -> Result<String, SourceError> {
         let name = self.to_string();
         weir_language::decoded(bytes).map_err(|error| SourceError::NoText { name, error })
+    }
+
+    /// Like [`Self::decode`], but leaves blanks and the ends of lines as they are.
+    pub(crate) fn decode_verbatim(&self, bytes: Vec<u8>) -> Result<String, SourceError> {
+        let name = self.to_string();
+        weir_language::text_of(bytes).map_err(|error| SourceError::NoText { name, error })
     }
 
     /// Reads all bytes. Fails if there are more than `most`.

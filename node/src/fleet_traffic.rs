@@ -5,9 +5,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs, io,
     net::IpAddr,
-    path::{Path, PathBuf},
     time::Duration,
 };
 
@@ -17,7 +15,7 @@ use tracing::{error, warn};
 use weir_coord_core::record::{LiveNode, MemberRecord};
 use weir_loader::{Dataplane, PeerEntry};
 use weir_model::NodeId;
-use weir_system::durable;
+use weir_system::saved::SavedJson;
 
 use crate::config::{Coordinator, NodeConfig};
 
@@ -33,8 +31,6 @@ const LOOKUP_PERIOD: Duration = Duration::from_secs(10);
 /// The known hosts. Each is an address or a name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Hosts {
-    version: u32,
-    fleet: String,
     /// The host with which each member has registered last.
     members: BTreeMap<NodeId, String>,
     /// The addresses of the names among those, and among ZooKeeper's servers.
@@ -42,16 +38,6 @@ struct Hosts {
 }
 
 impl Hosts {
-    fn read(path: &Path) -> io::Result<Self> {
-        let hosts: Self = serde_json::from_slice(&fs::read(path)?)?;
-        match hosts.version {
-            VERSION => Ok(hosts),
-            other => Err(io::Error::other(format!(
-                "it has version {other}, expected {VERSION}"
-            ))),
-        }
-    }
-
     /// Returns the addresses of these hosts from which a packet can arrive.
     fn addresses<'h>(&self, hosts: impl IntoIterator<Item = &'h String>) -> BTreeSet<IpAddr> {
         let all = hosts.into_iter().flat_map(|host| {
@@ -67,7 +53,7 @@ impl Hosts {
 /// The entries of the allow-list for the fleet's own traffic.
 #[derive(Debug)]
 pub struct FleetTraffic {
-    path: PathBuf,
+    file: SavedJson<Hosts>,
     ports: Vec<u16>,
     /// The hosts of ZooKeeper's servers.
     servers: Vec<String>,
@@ -90,16 +76,16 @@ impl FleetTraffic {
         if config.interfaces.is_empty() {
             return None;
         }
-        let path = config.state_dir.join(FILE);
-        let saved = Hosts::read(&path).inspect_err(|error| {
-            if error.kind() != io::ErrorKind::NotFound {
-                error!(%error, path = %path.display(), "ignoring the file; members register their addresses");
-            }
-        });
-        let saved = saved.ok().filter(|hosts| hosts.fleet == config.fleet);
+        let file = SavedJson::new(
+            config.state_dir.join(FILE),
+            "the addresses of the fleet",
+            VERSION,
+        )
+        .of_fleet(&config.fleet);
         let servers = settings.zookeeper.servers.split('/').take(1);
         Some(Self {
-            path,
+            hosts: watch::Sender::new(file.read().unwrap_or_default()),
+            file,
             ports: config.fleet_ports.clone(),
             servers: servers
                 .flat_map(|all| all.split(','))
@@ -107,24 +93,13 @@ impl FleetTraffic {
                 .collect(),
             is_exempt: config.has_default_management,
             is_needed: false,
-            hosts: watch::Sender::new(saved.unwrap_or_else(|| Hosts {
-                version: VERSION,
-                fleet: config.fleet.clone(),
-                ..Hosts::default()
-            })),
             written: None,
         })
     }
 
     /// Starts the tasks that resolve names and save the addresses. Call it in the event loop.
     pub fn start(&self) {
-        let encode = |hosts: &Hosts| Ok(serde_json::to_vec(hosts)?);
-        tokio::spawn(durable::save_each(
-            self.hosts.subscribe(),
-            encode,
-            self.path.clone(),
-            "the addresses of the fleet",
-        ));
+        tokio::spawn(self.file.clone().save_each(self.hosts.subscribe()));
         tokio::spawn(resolve_each(self.hosts.clone(), self.servers.clone()));
     }
 

@@ -1,18 +1,15 @@
 //! The fleet to which the state directory belongs (rule 23).
-//!
-//! Its identity has a file of its own, which an older release leaves alone.
 
 use std::{
-    fs, io,
+    io,
     path::{Path, PathBuf},
 };
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
-use tracing::error;
 use weir_coord_core::{identity::Home, member::Memory};
 use weir_model::FleetId;
-use weir_system::{durable, other_fleet, unix_ms};
+use weir_system::{other_fleet, saved::SavedJson, unix_ms};
 
 const FILE: &str = "fleet.json";
 /// The version of the file's format.
@@ -32,8 +29,6 @@ const DATA_OF_A_FLEET: [&str; 5] = [
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Content {
-    version: u32,
-    fleet: String,
     id: FleetId,
     confirmed_at_ms: u64,
 }
@@ -41,7 +36,6 @@ struct Content {
 /// The saved identity, and the facts about this host that the ZooKeeper shell compares with the fleet there.
 #[derive(Debug)]
 pub struct SavedHome {
-    fleet: String,
     content: watch::Sender<Option<Content>>,
     home: watch::Sender<Option<Home>>,
 }
@@ -50,25 +44,11 @@ impl SavedHome {
     /// Reads the identity of the fleet with this name. Call it in the event loop.
     #[must_use]
     pub fn open(state_dir: &Path, fleet: &str) -> Self {
-        let path = state_dir.join(FILE);
-        let saved = match read(&path) {
-            Ok(content) => Some(content).filter(|content| content.fleet == fleet),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            Err(error) => {
-                error!(%error, path = %path.display(), "ignoring the file; the saved members identify the fleet");
-                None
-            }
-        };
-        let (content, contents) = watch::channel(saved);
-        let encode = |content: &Option<Content>| Ok(serde_json::to_vec_pretty(content)?);
-        tokio::spawn(durable::save_each(
-            contents,
-            encode,
-            path,
-            "the identity of the fleet",
-        ));
+        let file = SavedJson::new(state_dir.join(FILE), "the identity of the fleet", VERSION)
+            .of_fleet(fleet);
+        let (content, contents) = watch::channel(file.read());
+        tokio::spawn(file.save_each(contents));
         Self {
-            fleet: fleet.to_owned(),
             content,
             home: watch::Sender::new(None),
         }
@@ -95,8 +75,6 @@ impl SavedHome {
         };
         if !self.content.borrow().as_ref().is_some_and(is_recent) {
             self.content.send_replace(Some(Content {
-                version: VERSION,
-                fleet: self.fleet.clone(),
                 id,
                 confirmed_at_ms,
             }));
@@ -123,16 +101,6 @@ impl SavedHome {
                 .map(|member| member.node)
                 .collect(),
         }));
-    }
-}
-
-fn read(path: &Path) -> io::Result<Content> {
-    let content: Content = serde_json::from_slice(&fs::read(path)?)?;
-    match content.version {
-        VERSION => Ok(content),
-        other => Err(io::Error::other(format!(
-            "it has version {other}, expected {VERSION}"
-        ))),
     }
 }
 

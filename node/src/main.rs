@@ -221,7 +221,7 @@ fn read_text(path: &Path, kind: FileKind, advice: &str) -> anyhow::Result<String
         io::ErrorKind::FileTooLarge => anyhow!("{name}: {error}, the maximum for {}", kind.title()),
         _ => anyhow!(error).context(format!("cannot read {name}; {advice}")),
     })?;
-    weir_language::decoded(bytes).map_err(|error| anyhow!("{name}:{}: {error}", error.line))
+    weir_language::decoded(bytes).map_err(|error| anyhow!("{name}:{}: {error}", error.line()))
 }
 
 fn table_slots(text: &str) -> Result<u32, String> {

@@ -29,11 +29,12 @@ use super::{
     mailbox::Outbox,
     settings::{Server, Settings},
 };
+use weir_model::Backoff;
 
 /// Time after which the next server is tried in parallel.
 const NEXT_SERVER_DELAY: Duration = Duration::from_millis(300);
 /// The first and the longest pause after a failed round over all servers.
-const ROUND_PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_millis(500));
+const ROUND_PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_millis(500));
 /// Initial time limit for a server's answer, before the next server is tried. It doubles with every
 /// server that does not answer, up to the library's own limit.
 const ANSWER_PATIENCE: Duration = Duration::from_secs(1);
@@ -194,7 +195,7 @@ impl Servers {
 
     /// Connects to the first reachable server. Repeats the list until one is reachable.
     async fn reach(&self) -> (usize, Box<dyn Stream>) {
-        let (mut pause, longest) = ROUND_PAUSES;
+        let mut pauses = ROUND_PAUSES;
         loop {
             let attempts = self.in_order().into_iter().map(|server| async move {
                 let reached = self.attempt(server).await;
@@ -205,8 +206,7 @@ impl Servers {
             if let Ok(reached) = first_of(attempts, NEXT_SERVER_DELAY).await {
                 return reached;
             }
-            sleep(pause).await;
-            pause = (pause * 2).min(longest);
+            sleep(pauses.next_pause()).await;
         }
     }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use tokio::time::sleep;
+use weir_model::Backoff;
 use zookeeper_client::{Client, Error};
 
 use super::{
@@ -12,10 +13,10 @@ use super::{
     outcome::{LOCAL_SESSION, explain},
 };
 
-/// The longest pause after a missing answer.
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// The first and the longest pause after a missing answer.
+const PAUSES: Backoff = Backoff::new(RETRY_PAUSE, Duration::from_secs(1));
 /// The first and the longest pause after a refusal. Somebody has to change a setting first.
-const REFUSAL_PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
+const REFUSAL_PAUSES: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(10));
 /// Number of failures after which a missing znode counts as permanently missing.
 const MAX_TRANSIENT_FAILURES: u32 = 10;
 
@@ -35,7 +36,7 @@ impl Retries {
             Some(refusal) => self.refused(session, refusal).await,
             None => {
                 tracing::debug!(%error, path, "retrying");
-                wait(session, growing((RETRY_PAUSE, PAUSE_MAX), self.failures)).await;
+                wait(session, PAUSES.after(self.failures)).await;
             }
         }
     }
@@ -52,7 +53,7 @@ impl Retries {
     pub(super) async fn refused(&mut self, session: &mut Session, refusal: Refusal) {
         self.report(session, refusal);
         self.refusals = self.refusals.saturating_add(1);
-        wait(session, growing(REFUSAL_PAUSES, self.refusals)).await;
+        wait(session, REFUSAL_PAUSES.after(self.refusals)).await;
     }
 
     /// Records a success, which ends an earlier refusal.
@@ -61,12 +62,6 @@ impl Retries {
             session.outbox.publish(Event::Accepted);
         }
     }
-}
-
-/// Returns the pause after `failures` failures. It doubles from the first to the longest one.
-pub(super) fn growing((first, longest): (Duration, Duration), failures: u32) -> Duration {
-    let doubled = 2_u32.saturating_pow(failures.saturating_sub(1));
-    first.saturating_mul(doubled).min(longest)
 }
 
 async fn wait(session: &mut Session, pause: Duration) {
@@ -122,16 +117,4 @@ async fn quota_of(client: &Client, path: &str) -> String {
         limited = limited.rsplit_once('/').map_or("", |(above, _)| above);
     }
     path.to_owned()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn pauses_double_up_to_the_longest() {
-        let pauses = (Duration::from_secs(1), Duration::from_secs(10));
-        let seconds = [1, 2, 3, 4, 5, 1_000].map(|failures| growing(pauses, failures).as_secs());
-        assert_eq!(seconds, [1, 2, 4, 8, 10, 10]);
-    }
 }

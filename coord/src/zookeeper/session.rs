@@ -14,6 +14,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 use weir_coord_core::{identity::Home, record::LiveRecord};
+use weir_model::Backoff;
 use weir_model::PolicyVersion;
 use zookeeper_client::{Client, Error, SessionState};
 
@@ -33,7 +34,7 @@ use super::{
     outcome::{FailureLog, is_definite_no},
     registration,
     relay::Relay,
-    retries::{Retries, growing},
+    retries::Retries,
     safeguards,
     settings::Settings,
 };
@@ -41,14 +42,14 @@ use super::{
 /// The first and the longest pause after a failed attempt to get a session. Each attempt already
 /// retries unreachable servers. A fleet that has also lost its leader stays at its floors for the
 /// rest of a pause after ZooKeeper's return, so the longest one is only a few ticks.
-const ATTEMPT_PAUSES: (Duration, Duration) =
-    (Duration::from_millis(100), Duration::from_millis(250));
+const ATTEMPT_PAUSES: Backoff =
+    Backoff::new(Duration::from_millis(100), Duration::from_millis(250));
 /// The number of failed attempts after which an outage counts as long: about half a minute.
 const QUICK_ATTEMPTS: u32 = 120;
 /// The pause in a long outage. A server without quorum logs a stack trace for each attempt.
 const LONG_OUTAGE_PAUSE: Duration = Duration::from_secs(1);
 /// The first and the longest pause after rejected credentials. Each attempt costs the servers a session.
-const REFUSAL_PAUSES: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(60));
+const REFUSAL_PAUSES: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(60));
 /// The pause before a new session if a server ended the last one.
 const ENDED_PAUSE: Duration = Duration::from_secs(1);
 /// Time limit for closing a session.
@@ -137,7 +138,7 @@ impl Sessions {
                     let advice = advice_on_authentication(advice);
                     self.outbox.refuse(Refusal::Unauthenticated { advice });
                 }
-                sleep(self.spread(growing(REFUSAL_PAUSES, refusals))).await;
+                sleep(self.spread(REFUSAL_PAUSES.after(refusals))).await;
                 continue;
             }
             failures += 1;
@@ -364,7 +365,7 @@ fn pause_after(failures: u32) -> Duration {
     if failures > QUICK_ATTEMPTS {
         LONG_OUTAGE_PAUSE
     } else {
-        growing(ATTEMPT_PAUSES, failures)
+        ATTEMPT_PAUSES.after(failures)
     }
 }
 

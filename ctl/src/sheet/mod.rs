@@ -78,21 +78,12 @@ impl<T> Sheet<T> {
     }
 }
 
-/// Decodes a file. [`Source::decode`] alone would replace the wide and the non-breaking blanks within names.
+/// Decodes a file. [`Source::decode`] would replace the wide and the non-breaking blanks within names.
 fn text(source: &Source) -> anyhow::Result<String> {
     let bytes = source.read_bytes(MAX_BYTES)?;
     ensure!(
         !WORKBOOKS.iter().any(|start| bytes.starts_with(start)),
         "{source} is a workbook; save it as CSV in UTF-8"
     );
-    let unit = match bytes[..] {
-        [0xff, 0xfe, ..] | [_, 0, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] | [0, ..] => u16::from_be_bytes,
-        _ => {
-            return Ok(String::from_utf8(bytes).or_else(|error| source.decode(error.into_bytes()))?);
-        }
-    };
-    let units = bytes.as_chunks().0.iter().copied().map(unit);
-    let text: Result<String, _> = char::decode_utf16(units).collect();
-    text.with_context(|| format!("{source} is no text; save it as CSV in UTF-8"))
+    Ok(source.decode_verbatim(bytes)?)
 }

@@ -17,7 +17,6 @@ use crate::{
 pub const CERTIFICATE_COPY: SavedCopy = SavedCopy {
     file: "certificate",
     content: "the certificate",
-    title: "the saved credentials",
 };
 
 /// See the [module](self).

@@ -1,7 +1,6 @@
 //! Files with the latest messages of the node, for a gate that starts while the node is down.
 
 use std::{
-    fs,
     io::{self, Write},
     path::Path,
 };
@@ -9,9 +8,8 @@ use std::{
 use crc32fast::Hasher;
 use prost::{DecodeError, Message};
 use tokio::sync::watch;
-use tracing::warn;
 use weir_proto::gate::v1::SavedCopyFrame;
-use weir_system::durable::stream_each;
+use weir_system::{durable::stream_each, saved};
 
 /// The version that this release writes, and the highest that it reads.
 const VERSION: u32 = 1;
@@ -24,10 +22,8 @@ const HEADER: SavedCopyFrame = SavedCopyFrame {
 pub struct SavedCopy {
     /// The name of the file.
     pub file: &'static str,
-    /// The name of its content in the log of writes, such as "the bans".
+    /// The name of its content in the log, such as "the bans".
     pub content: &'static str,
-    /// The name of the copy in the log of reads, such as "the saved bans".
-    pub title: &'static str,
 }
 
 /// The reason why a copy is ignored.
@@ -38,24 +34,17 @@ enum Flaw {
 }
 
 impl SavedCopy {
-    /// Returns the saved message, if there is one. A copy that cannot be used is logged, and counts as missing.
+    /// Returns the saved message, if there is one. A copy that cannot be used is renamed, and counts as missing.
     #[must_use]
     pub fn read<M: Message + Default>(&self, state_dir: &Path) -> Option<M> {
-        let path = state_dir.join(self.file);
-        let file = path.display();
-        let title = self.title;
-        match fs::read(&path).map(|bytes| decode(&bytes)) {
-            Ok(Ok(message)) => return Some(message),
-            Ok(Err(Flaw::Damaged(error))) => {
-                warn!(%file, %error, "{title} are damaged; waiting for weir-node");
-            }
-            Ok(Err(Flaw::Newer { version })) => {
-                warn!(%file, "{title} have version {version}, expected at most {VERSION}; waiting for weir-node");
-            }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => warn!(%file, %error, "cannot read {title}; waiting for weir-node"),
-        }
-        None
+        saved::read(&state_dir.join(self.file), self.content, |bytes| {
+            decode(bytes).map_err(|flaw| match flaw {
+                Flaw::Damaged(error) => io::Error::other(error),
+                Flaw::Newer { version } => io::Error::other(format!(
+                    "it has version {version}, expected at most {VERSION}"
+                )),
+            })
+        })
     }
 
     /// Returns a task that saves each new value, until the sender is gone. `write` encodes a value as the message.
@@ -128,6 +117,8 @@ fn decode<M: Message + Default>(bytes: &[u8]) -> Result<M, Flaw> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use weir_proto::gate::v1::EndpointChanges;
 
     use super::*;
@@ -135,7 +126,6 @@ mod tests {
     const COPY: SavedCopy = SavedCopy {
         file: "endpoints",
         content: "the endpoints",
-        title: "the saved endpoints",
     };
     /// A service `app` with the endpoint `http://10.0.0.7:80`, as releases without versions save it.
     const BARE: &[u8] = b"\x0a\x1b\x0a\x03app\x12\x14\x0a\x12\x0a\x04http\x12\x0810.0.0.7\x18\x50";

@@ -39,6 +39,6 @@ pub use metrics::settings::{Prometheus, Sink, Statsd};
 pub use options::{HeaderNames, Options};
 pub use server::{ServeError, run};
 pub use service::Service;
-pub use settings::{Backoff, Grpc, Settings, Source, Xds};
+pub use settings::{Grpc, RetryPauses, Settings, Source, Xds};
 pub use variables::VariableError;
 pub use wire::Limits;

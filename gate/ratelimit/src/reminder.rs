@@ -7,6 +7,7 @@ use std::{
 };
 
 use tracing::error;
+use weir_model::Backoff;
 
 /// Time before the first error. It doubles after each.
 pub(crate) const FIRST_PAUSE: Duration = Duration::from_secs(1);
@@ -14,24 +15,24 @@ pub(crate) const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 
 pub(crate) struct Reminder {
-    last: Instant,
-    pause: Duration,
+    due: Instant,
+    pauses: Backoff,
 }
 
 impl Reminder {
     pub(crate) fn new() -> Self {
+        let mut pauses = Backoff::new(FIRST_PAUSE, MAX_PAUSE);
         Self {
-            last: Instant::now(),
-            pause: FIRST_PAUSE,
+            due: Instant::now() + pauses.next_pause(),
+            pauses,
         }
     }
 
     /// Logs the error if it is due.
     pub(crate) fn remind(&mut self, cause: impl Display) {
-        if self.last.elapsed() >= self.pause {
+        if Instant::now() >= self.due {
             error!("no limits were loaded since the start, so no request is limited: {cause}");
-            self.last = Instant::now();
-            self.pause = MAX_PAUSE.min(self.pause * 2);
+            self.due = Instant::now() + self.pauses.next_pause();
         }
     }
 }

@@ -84,12 +84,12 @@ pub struct Xds {
     /// The pause after a connection could not be opened.
     pub connect_retry: Duration,
     /// The pauses after streams that ended.
-    pub backoff: Backoff,
+    pub backoff: RetryPauses,
 }
 
 /// Pauses that double with each failure.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Backoff {
+pub struct RetryPauses {
     /// The first pause.
     pub initial: Duration,
     /// The longest pause.

@@ -14,7 +14,7 @@ use crate::{
     address::XdsAddress,
     files::Directory,
     forms,
-    settings::{Backoff, Source, Xds},
+    settings::{RetryPauses, Source, Xds},
     variables::{Result, VariableError, Variables},
 };
 
@@ -92,7 +92,7 @@ fn xds(variables: &Variables, merges_domains: bool) -> Result<Xds> {
         max_message_bytes: most.unwrap_or(DEFAULT_MAX_MESSAGE_BYTES),
         merges_domains,
         connect_retry: pause("CONFIG_GRPC_XDS_SERVER_CONNECT_RETRY_INTERVAL", 3)?,
-        backoff: Backoff {
+        backoff: RetryPauses {
             initial: pause("XDS_CLIENT_BACKOFF_INITIAL_INTERVAL", 10)?,
             max: pause("XDS_CLIENT_BACKOFF_MAX_INTERVAL", 60)?,
             spread: if has_jitter { spread.min(1.0) } else { 0.0 },

@@ -19,7 +19,7 @@ use crate::{
     load_error::LoadError,
     reminder::{self, Reminder},
     service::Service,
-    settings::{Backoff, Xds},
+    settings::{RetryPauses, Xds},
     wire::{
         self, Limits,
         discovery::{
@@ -182,11 +182,10 @@ fn limits(resources: &[Any], merges: bool) -> Result<Limits, LoadError> {
     Ok(limits)
 }
 
-impl Backoff {
+impl RetryPauses {
     /// Returns the pause after this number of failures in a row. `random` lies between 0 and 1.
     fn pause(self, failures: u32, random: f64) -> Duration {
-        let growth = 2_u32.saturating_pow(failures.saturating_sub(1));
-        let pause = self.initial.saturating_mul(growth).min(self.max);
+        let pause = weir_model::Backoff::new(self.initial, self.max).after(failures);
         let pause = pause.mul_f64(1.0 + self.spread * (2.0 * random - 1.0));
         pause.min(self.max)
     }
@@ -198,7 +197,7 @@ mod tests {
 
     #[test]
     fn pauses_double_up_to_the_maximum() {
-        let backoff = Backoff {
+        let backoff = RetryPauses {
             initial: Duration::from_secs(10),
             max: Duration::from_secs(60),
             spread: 0.5,

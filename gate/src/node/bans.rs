@@ -18,7 +18,6 @@ use weir_proto::gate::v1::{FeedBanShard, FeedUpdate};
 pub(crate) const COPY: SavedCopy = SavedCopy {
     file: "bans",
     content: "the bans",
-    title: "the saved bans",
 };
 /// Minimum time between two writes of the copy, so that a storm of bans leaves the disk to the counters.
 const SAVE_PAUSE: Duration = Duration::from_secs(1);

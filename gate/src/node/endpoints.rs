@@ -20,7 +20,6 @@ use weir_proxy::Gateway;
 pub(crate) const COPY: SavedCopy = SavedCopy {
     file: "endpoints",
     content: "the endpoints",
-    title: "the saved endpoints",
 };
 /// Maximum size of a message: more than a million endpoints.
 const MAX_MESSAGE_BYTES: usize = 64 << 20;

@@ -17,7 +17,6 @@ use super::{bans, in_force::InForce};
 pub(crate) const COPY: SavedCopy = SavedCopy {
     file: "requests",
     content: "the document and the keys",
-    title: "the saved document and keys",
 };
 /// Maximum size of an update: the largest document, some shards of keys and overrides, and the most bans.
 const MAX_UPDATE_BYTES: usize = 36 << 20;

@@ -37,7 +37,7 @@ pub(super) fn read_checked<T>(
         .map_err(|error| format!("{name}: error: cannot read it: {error}"));
     let text = bytes.and_then(|bytes| {
         weir_language::decoded(bytes)
-            .map_err(|error| format!("{name}:{}: error: {error}", error.line))
+            .map_err(|error| format!("{name}:{}: error: {error}", error.line()))
     });
     let text = text.inspect_err(|error| problems.push(error.clone()))?;
     let outcome = check(&text).expecting(kind, &text);

@@ -1,16 +1,11 @@
 //! The file from which the next process tells the time until it has a median.
 
-use std::{
-    fs, io,
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{path::Path, time::Duration};
 
 use serde::{Deserialize, Serialize};
 use tokio::{sync::watch, time::timeout};
-use tracing::warn;
 use weir_model::{clock::FleetClock, time::millis};
-use weir_system::durable;
+use weir_system::saved::SavedJson;
 
 use crate::boot_time;
 
@@ -24,7 +19,6 @@ const MAX_UNSAVED_STEP_MS: u64 = 500;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Content {
-    version: u32,
     /// `None` if the kernel does not tell it. The next process then assumes a reboot.
     boot_id: Option<String>,
     /// The reading of the boot clock at the write, in milliseconds.
@@ -34,63 +28,44 @@ struct Content {
 
 /// The file in a state directory.
 pub(crate) struct File {
-    path: PathBuf,
+    file: SavedJson<Content>,
     boot_id: Option<String>,
 }
 
 impl File {
     pub(crate) fn new(state_dir: &Path) -> Self {
         Self {
-            path: state_dir.join(FILE),
+            file: SavedJson::new(state_dir.join(FILE), "the time of the fleet", VERSION),
             boot_id: weir_system::boot_id(),
         }
     }
 
     /// Returns the saved clock as of this boot.
     pub(crate) fn read(&self) -> FleetClock {
-        let read = fs::read(&self.path).and_then(|bytes| self.decode(&bytes, boot_time()));
-        read.unwrap_or_else(|error| {
-            if error.kind() != io::ErrorKind::NotFound {
-                warn!(%error, path = %self.path.display(), "ignoring the saved time of the fleet");
-            }
-            FleetClock::Unknown
-        })
+        self.read_at(boot_time())
     }
 
-    fn decode(&self, bytes: &[u8], boot: Duration) -> io::Result<FleetClock> {
-        let content: Content = serde_json::from_slice(bytes)?;
-        if content.version != VERSION {
-            return Err(io::Error::other(format!(
-                "it has version {}, expected {VERSION}",
-                content.version
-            )));
-        }
+    fn read_at(&self, boot: Duration) -> FleetClock {
+        let Some(content) = self.file.read() else {
+            return FleetClock::Unknown;
+        };
         let written_at = Duration::from_millis(content.written_at_ms);
-        Ok(
-            match self.boot_id.is_some() && content.boot_id == self.boot_id {
-                true => content.clock,
-                false => content.clock.after_reboot(written_at, boot),
-            },
-        )
+        match self.boot_id.is_some() && content.boot_id == self.boot_id {
+            true => content.clock,
+            false => content.clock.after_reboot(written_at, boot),
+        }
     }
 
     /// Writes the clock after each change, and with each [`PERIOD`] if its time runs on.
     pub(crate) async fn keep(self, mut changes: watch::Receiver<FleetClock>) {
         let (contents, due) = watch::channel(None);
-        let encode = |content: &Option<Content>| Ok(serde_json::to_vec_pretty(content)?);
-        tokio::spawn(durable::save_each(
-            due,
-            encode,
-            self.path,
-            "the time of the fleet",
-        ));
+        tokio::spawn(self.file.save_each(due));
         loop {
             let has_changed = timeout(PERIOD, changes.changed()).await.is_ok();
             let clock = *changes.borrow_and_update();
             let boot = boot_time();
             if clock.at(boot).is_some() || has_changed && clock == FleetClock::Own {
                 contents.send_replace(Some(Content {
-                    version: VERSION,
                     boot_id: self.boot_id.clone(),
                     written_at_ms: millis(boot),
                     clock,
@@ -118,11 +93,13 @@ mod tests {
         r#"{"version":1,"boot_id":"one","written_at_ms":9000,"clock":{"median":500000}}"#;
 
     fn decode(boot_id: Option<&str>, text: &str) -> Option<FleetClock> {
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::write(directory.path().join(FILE), text).unwrap();
         let file = File {
-            path: PathBuf::new(),
             boot_id: boot_id.map(str::to_owned),
+            ..File::new(directory.path())
         };
-        file.decode(text.as_bytes(), Duration::from_secs(2)).ok()
+        Some(file.read_at(Duration::from_secs(2))).filter(|clock| *clock != FleetClock::Unknown)
     }
 
     #[test]

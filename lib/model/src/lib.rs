@@ -9,6 +9,7 @@
 extern crate alloc;
 
 pub mod amount;
+mod backoff;
 pub mod ban;
 pub mod change;
 pub mod clock;
@@ -37,6 +38,7 @@ pub mod time;
 pub mod usage;
 
 pub use amount::{Amount, FirstTokens, Scale, Units, UnitsPerSecond};
+pub use backoff::Backoff;
 pub use document::PolicyDocument;
 pub use hot::{HeavyKey, HotKey};
 pub use identity::{

@@ -12,6 +12,7 @@ pub mod other_fleet;
 mod random;
 pub mod regular_file;
 pub mod rejections;
+pub mod saved;
 pub mod systemd;
 mod wall_clock;
 

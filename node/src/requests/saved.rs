@@ -1,21 +1,18 @@
 //! The document, the keys and the overrides on disk, with which a host serves while ZooKeeper is unreachable. They
 //! share one file, so that no host has a document without the others.
 
-use std::{
-    fs, io,
-    path::{Path, PathBuf},
-    sync::Arc,
-};
+use std::{path::Path, sync::Arc};
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 use tokio::sync::watch;
-use tracing::error;
 use weir_coord::zookeeper::{KeySet, SavedTrial, StoredRequests, ZnodeState, table::Snapshot};
 use weir_model::requests::{ApiKey, Override};
-use weir_system::durable;
+use weir_system::saved::SavedJson;
 
 /// The file's name in the state directory.
 pub(crate) const FILE: &str = "requests.json";
+/// The version of the file's format.
+const VERSION: u32 = 1;
 
 /// The state that is saved.
 #[derive(Clone)]
@@ -31,7 +28,6 @@ pub(super) struct Saved {
 /// The file's content, which is written from references.
 #[derive(Serialize, Deserialize)]
 struct Content<Document, Key, Row> {
-    fleet: String,
     document: Document,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     trial: Option<SavedTrial>,
@@ -50,79 +46,49 @@ struct Content<Document, Key, Row> {
 }
 
 /// The file in the state directory.
-pub(super) struct SavedFile {
-    path: PathBuf,
-    fleet: String,
-}
+pub(super) struct SavedFile(SavedJson<Content<StoredRequests, ApiKey, Override>>);
 
 impl SavedFile {
     pub(super) fn new(state_dir: &Path, fleet: &str) -> Self {
-        Self {
-            path: state_dir.join(FILE),
-            fleet: fleet.to_owned(),
-        }
+        let what = "the requests document and the API keys";
+        Self(SavedJson::new(state_dir.join(FILE), what, VERSION).of_fleet(fleet))
     }
 
-    /// Returns the content, unless the file is missing, malformed or another fleet's.
+    /// Returns the content, unless the file is missing, unusable or another fleet's.
     pub(super) fn read(&self) -> Option<Saved> {
-        let read: io::Result<Content<StoredRequests, ApiKey, Override>> =
-            fs::read(&self.path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
-        match read {
-            Ok(content) if content.fleet == self.fleet => {
-                let mut overrides = Snapshot::from_iter(content.overrides);
-                overrides.set_source(content.overrides_created_at_ms, &content.overrides_times_ms);
-                return Some(Saved {
-                    document: Arc::new(content.document),
-                    trial: content.trial.map(Arc::new),
-                    is_of_world: content.is_of_world,
-                    keys: Arc::new(KeySet::saved(content.keys, content.keys_revision)),
-                    overrides,
-                });
-            }
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                error!(%error, path = %self.path.display(), "ignoring the file; ZooKeeper has its content");
-            }
-            _ => {}
-        }
-        None
+        let content = self.0.read()?;
+        let mut overrides = Snapshot::from_iter(content.overrides);
+        overrides.set_source(content.overrides_created_at_ms, &content.overrides_times_ms);
+        Some(Saved {
+            document: Arc::new(content.document),
+            trial: content.trial.map(Arc::new),
+            is_of_world: content.is_of_world,
+            keys: Arc::new(KeySet::saved(content.keys, content.keys_revision)),
+            overrides,
+        })
     }
 
     /// Returns a function that replaces the file in the background.
     pub(super) fn start_saving(self) -> impl Fn(Saved) {
         let (sender, contents) = watch::channel(None);
-        let what = "the requests document and the API keys";
-        tokio::spawn(durable::stream_each(
-            contents,
-            |parts, to| write(parts.as_ref(), to),
-            self.path,
-            what,
-        ));
-        move |saved| drop(sender.send_replace(Some((self.fleet.clone(), saved))))
+        tokio::spawn(self.0.save_each(contents));
+        move |saved| drop(sender.send_replace(Some(saved)))
     }
 }
 
-fn write(parts: Option<&(String, Saved)>, to: impl io::Write) -> io::Result<()> {
-    let (
-        fleet,
-        Saved {
-            document,
-            trial,
-            is_of_world,
-            keys,
-            overrides,
-        },
-    ) = parts.ok_or(io::ErrorKind::InvalidInput)?;
-    let content = Content {
-        fleet: fleet.clone(),
-        document: &**document,
-        trial: trial.as_deref().cloned(),
-        is_of_world: *is_of_world,
-        keys: keys.all().collect(),
-        keys_revision: keys.revision(),
-        // This host's clock may be wrong, and its copy may have to restore the table.
-        overrides: overrides.rows(0).collect(),
-        overrides_created_at_ms: overrides.created_at_ms,
-        overrides_times_ms: overrides.times_ms().to_vec(),
-    };
-    Ok(serde_json::to_writer(to, &content)?)
+impl Serialize for Saved {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let content = Content {
+            document: &*self.document,
+            trial: self.trial.as_deref().cloned(),
+            is_of_world: self.is_of_world,
+            keys: self.keys.all().collect(),
+            keys_revision: self.keys.revision(),
+            // This host's clock may be wrong, and its copy may have to restore the table.
+            overrides: self.overrides.rows(0).collect(),
+            overrides_created_at_ms: self.overrides.created_at_ms,
+            overrides_times_ms: self.overrides.times_ms().to_vec(),
+        };
+        content.serialize(serializer)
+    }
 }

@@ -144,7 +144,7 @@ impl LimitsFile {
             "it is not a regular file"
         );
         let bytes = bounded::read(&self.path, FileKind::Packets.max_bytes())?;
-        weir_language::decoded(bytes).map_err(|error| anyhow!("line {}: {error}", error.line))
+        weir_language::decoded(bytes).map_err(|error| anyhow!("line {}: {error}", error.line()))
     }
 
     /// Starts the daemon's threads, which receive and apply each text from the parent.

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use weir_model::{Nanos, Term};
+use weir_model::{Backoff, Nanos, Term};
 
 use crate::timing::Timing;
 
@@ -59,17 +59,24 @@ impl StaleTerm {
 
 /// The time of the next take-over after a failure. A failed attempt may still have used up a term,
 /// so an immediate retry would only increase terms.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct RetryPause {
     pub(super) until: Nanos,
-    failures: u32,
+    pauses: Backoff,
+}
+
+impl Default for RetryPause {
+    fn default() -> Self {
+        Self {
+            until: Nanos::ZERO,
+            pauses: Backoff::new(RETRY_MIN, RETRY_MAX),
+        }
+    }
 }
 
 impl RetryPause {
-    /// Doubles the pause, between [`RETRY_MIN`] and [`RETRY_MAX`].
     pub(super) fn failed(&mut self, now: Nanos) {
-        self.until = now + (RETRY_MIN * 2_u32.pow(self.failures.min(10))).min(RETRY_MAX);
-        self.failures += 1;
+        self.until = now + self.pauses.next_pause();
     }
 
     /// Waits for the longest pause, but not longer than a lease.

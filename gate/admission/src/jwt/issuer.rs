@@ -9,6 +9,7 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 use tracing::{debug, warn};
+use weir_model::Backoff;
 use weir_system::rejections::FileState;
 
 use super::{
@@ -19,10 +20,8 @@ use super::{
 
 /// The shortest time between two fetches for tokens with an unknown key.
 const UNKNOWN_KEY_PAUSE: Duration = Duration::from_secs(30);
-/// The pause after a fetch that failed or found no key. It doubles up to [`MAX_RETRY_PAUSE`], and is never
-/// longer than the regular one.
-const FIRST_RETRY_PAUSE: Duration = Duration::from_secs(1);
-const MAX_RETRY_PAUSE: Duration = Duration::from_secs(30);
+/// The pauses after fetches that failed or found no key. None is longer than the regular one.
+const RETRY_PAUSES: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
 /// Maximum number of requests that wait for a fetch. Others are decided with the present keys.
 const MAX_WAITING: usize = 4_096;
 
@@ -86,7 +85,7 @@ async fn keep_fresh(
     keys: Arc<ArcSwap<Fetched>>,
     mut missed: mpsc::Receiver<Miss>,
 ) {
-    let mut retry_pause = FIRST_RETRY_PAUSE;
+    let mut retry_pauses = RETRY_PAUSES;
     let mut next_for_unknown_key = Instant::now();
     let mut reported = None;
     let mut cause: Option<Miss> = None;
@@ -106,12 +105,10 @@ async fn keep_fresh(
         }
         reported = problem;
         let pause = if reported.is_none() {
-            retry_pause = FIRST_RETRY_PAUSE;
+            retry_pauses.reset();
             source.refresh_period()
         } else {
-            let pause = retry_pause.min(source.refresh_period());
-            retry_pause = MAX_RETRY_PAUSE.min(pause * 2);
-            pause
+            retry_pauses.next_pause().min(source.refresh_period())
         };
         drop(cause.take());
         let due = Instant::now() + pause;

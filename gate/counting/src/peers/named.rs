@@ -12,6 +12,7 @@ use weir_model::partition::{Gate, GateId};
 
 use super::{failures::Failures, hub::Hub, link::Links};
 use crate::protection::Protection;
+use weir_model::Backoff;
 
 /// The pause between two checks of a link. It doubles after each failure.
 const MIN_PAUSE: Duration = Duration::from_millis(25);
@@ -52,11 +53,12 @@ pub(crate) async fn run(
 }
 
 async fn keep(links: Links, protections: watch::Receiver<Protection>, socket: PathBuf, gate: Gate) {
-    let (mut failures, mut pause) = (Failures::default(), MIN_PAUSE);
+    let mut failures = Failures::default();
+    let mut pauses = Backoff::new(MIN_PAUSE, MAX_PAUSE);
     loop {
         let unlinked = links.hub().unlinked.notified();
         if links.hub().is_linked_directly(gate.id) {
-            pause = MIN_PAUSE;
+            pauses.reset();
             let _ = timeout(MAX_PAUSE / 4, unlinked).await;
             continue;
         }
@@ -70,12 +72,12 @@ async fn keep(links: Links, protections: watch::Receiver<Protection>, socket: Pa
             .dial(gate.address, None, Some(gate.node), &protection)
             .await
             .err();
+        let pause = pauses.next_pause();
         // The first attempt often meets a gate that has just stopped.
         if pause == MAX_PAUSE {
             failures.note(gate.address, failure);
         }
         sleep(pause).await;
-        pause = MAX_PAUSE.min(pause * 2);
     }
 }
 

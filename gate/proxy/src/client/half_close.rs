@@ -16,6 +16,7 @@ use crate::{
     socket::Socket,
     watch::{Phase, SWEEP_INTERVAL, Watch},
 };
+use weir_model::Backoff;
 
 /// The time until the first check for a reset. It doubles up to [`SWEEP_INTERVAL`].
 const FIRST_PAUSE: Duration = Duration::from_millis(1);
@@ -30,7 +31,7 @@ pub(super) struct HalfClosed {
     early_byte: Option<EarlyByte>,
     /// The time at which a silent response ends. A client that has closed its side before the response has none.
     ends_at: Option<Instant>,
-    pause: Duration,
+    pauses: Backoff,
     timer: Pin<Box<Sleep>>,
 }
 
@@ -63,11 +64,12 @@ impl HalfClosed {
             }
             _ => (None, Some(UNPROBED_SILENCE)),
         };
+        let mut pauses = Backoff::new(FIRST_PAUSE, SWEEP_INTERVAL);
         Some(Box::new(Self {
             early_byte,
             ends_at: silence.map(|silence| Instant::now() + silence),
-            pause: FIRST_PAUSE,
-            timer: Box::pin(sleep(FIRST_PAUSE)),
+            timer: Box::pin(sleep(pauses.next_pause())),
+            pauses,
         }))
     }
 
@@ -103,8 +105,9 @@ impl HalfClosed {
             if has_ended {
                 break;
             }
-            self.pause = SWEEP_INTERVAL.min(2 * self.pause);
-            self.timer.as_mut().reset(Instant::now() + self.pause);
+            self.timer
+                .as_mut()
+                .reset(Instant::now() + self.pauses.next_pause());
         }
         Poll::Ready(())
     }

@@ -16,6 +16,7 @@ use super::{
 };
 use crate::load_error::LoadError;
 use crate::wire::Limits;
+use weir_language::NoText;
 
 /// Maximum size of a file. A larger one is refused.
 const MAX_FILE_BYTES: u64 = FileKind::Descriptors.max_bytes();
@@ -176,29 +177,22 @@ fn with_invisible_cause(mut error: Remark, text: &str) -> Remark {
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark.
 fn decoded(bytes: &[u8]) -> Result<String, Remark> {
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units = bytes.as_chunks().0.iter().copied().map(unit);
-        let letters = char::decode_utf16(units).map(|letter| letter.unwrap_or('\0'));
-        letters.collect::<String>()
-    };
-    let text = match bytes {
-        [0xFF, 0xFE, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xFE, 0xFF, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [0xEF, 0xBB, 0xBF, rest @ ..] | rest => {
-            let chunks = rest.utf8_chunks().flat_map(|chunk| {
-                let invalid = if chunk.invalid().is_empty() { "" } else { "\0" };
-                [chunk.valid(), invalid]
-            });
-            chunks.collect()
+    let position = match weir_language::text_of(bytes.to_vec()) {
+        // The parser would take a zero for the end.
+        Ok(text) => match text.split_once('\0') {
+            Some((before, _)) => Position {
+                line: before.split('\n').count(),
+                column: before.chars().rev().take_while(|c| *c != '\n').count() + 1,
+            },
+            None => return Ok(text),
+        },
+        Err(NoText::Invalid { line, byte }) => Position { line, column: byte },
+        Err(error @ NoText::Unmarked) => {
+            return Err(Remark::unreadable(
+                Position { line: 1, column: 1 },
+                &error.to_string(),
+            ));
         }
-    };
-    // A zero stands for whatever could not be decoded. The parser would take it for the end.
-    let Some((before, _)) = text.split_once('\0') else {
-        return Ok(text);
-    };
-    let position = Position {
-        line: before.split('\n').count(),
-        column: before.chars().rev().take_while(|c| *c != '\n').count() + 1,
     };
     let reason = "this is not UTF-8; save the file in that encoding";
     Err(Remark::unreadable(position, reason))

@@ -38,8 +38,15 @@ async fn damaged_copies_are_logged_and_the_gate_waits_for_its_node() {
     }
     gate.spawn();
     gate.serving().await;
-    for content in ["document and keys", "bans", "endpoints"] {
-        gate.logs(&format!("the saved {content} are damaged")).await;
+    for (file, content) in [
+        ("requests", "document and the keys"),
+        ("bans", "bans"),
+        ("endpoints", "endpoints"),
+    ] {
+        gate.logs(&format!("cannot read the file with the {content}"))
+            .await;
+        let kept = gate.directory().join(format!("state/{file}.unreadable"));
+        assert_eq!(fs::read(kept).unwrap(), [0; 4]);
     }
     assert_eq!(gate.get("/", &[]).await.status, 503);
 

@@ -71,7 +71,7 @@ pub use policy::too_short_to_forget;
 pub use portion::check_with_portion;
 pub use problem::{Diagnostic, Problem, Severity};
 pub use suggest::closest;
-pub use text::{NoText, decoded};
+pub use text::{NoText, decoded, text_of};
 
 /// Parses a limits file.
 ///

@@ -1,71 +1,100 @@
 //! Decoding of files as saved by the editors of all systems.
 
-use std::string::FromUtf8Error;
+use std::borrow::Cow;
 
 use thiserror::Error;
 use toml_parser::Source;
 
 pub(super) const BYTE_ORDER_MARK: char = '\u{feff}';
 
-/// The position of a byte that is not valid text.
+/// The reason why a file is no text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("byte {byte} of this line is not UTF-8; save the file as UTF-8")]
-pub struct NoText {
-    /// The line, starting at 1.
-    pub line: usize,
-    /// The byte in its line, starting at 1.
-    pub byte: usize,
+pub enum NoText {
+    /// A byte is not valid in the file's encoding.
+    #[error("byte {byte} of this line is not UTF-8; save the file as UTF-8")]
+    Invalid {
+        /// The line, starting at 1.
+        line: usize,
+        /// The byte in its line, starting at 1.
+        byte: usize,
+    },
+    /// One of the first two bytes is zero.
+    #[error("the file has zero bytes, like UTF-16 without a byte order mark; save it as UTF-8")]
+    Unmarked,
 }
 
-/// Decodes the text of a TOML file: UTF-8, or UTF-16 as written by PowerShell and Notepad. Unicode
-/// blanks become ordinary ones, except in strings and comments.
+impl NoText {
+    /// Returns the line of the fault, starting at 1.
+    #[must_use]
+    pub const fn line(self) -> usize {
+        match self {
+            Self::Invalid { line, .. } => line,
+            Self::Unmarked => 1,
+        }
+    }
+}
+
+/// Decodes a file by its byte order mark, which it removes: UTF-16 as PowerShell and Notepad write it, or else UTF-8.
 ///
 /// # Errors
 ///
-/// Returns the position of the first invalid byte.
+/// If it has another encoding.
+pub fn text_of(bytes: Vec<u8>) -> Result<String, NoText> {
+    let (text, has_lost_bytes) = lossy_text(bytes);
+    check_mark(&text)?;
+    match text.split_once(char::REPLACEMENT_CHARACTER) {
+        Some((before, _)) if has_lost_bytes => Err(NoText::Invalid {
+            line: before.split('\n').count(),
+            byte: before.rsplit('\n').next().unwrap_or_default().len() + 1,
+        }),
+        _ => Ok(text),
+    }
+}
+
+/// Like [`text_of`], for a TOML file. Unicode blanks become ordinary ones, except in strings and comments.
+///
+/// # Errors
+///
+/// If it has another encoding.
 pub fn decoded(bytes: Vec<u8>) -> Result<String, NoText> {
-    let text = match utf16_unit(&bytes) {
-        Some(unit) => utf16(&bytes, unit),
-        None => String::from_utf8(bytes).map_err(|error| place(&error))?,
-    };
-    let text = match text.strip_prefix(BYTE_ORDER_MARK) {
-        Some(text) => text.into(),
-        None => text,
-    };
-    // A text without newlines uses carriage returns to end its lines.
-    let text = if text.contains('\n') {
-        text
-    } else {
-        text.replace('\r', "\n")
-    };
-    Ok(with_ordinary_blanks(text))
+    text_of(bytes).map(as_toml)
 }
 
-/// Returns the function that reads a code unit, if the text is UTF-16. Without a byte order mark, its first letter
-/// has a zero byte beside it.
-pub(super) fn utf16_unit(bytes: &[u8]) -> Option<fn([u8; 2]) -> u16> {
-    match bytes {
-        [0xff, 0xfe, ..] | [1..=u8::MAX, 0, ..] => Some(u16::from_le_bytes),
-        [0xfe, 0xff, ..] | [0, 1..=u8::MAX, ..] => Some(u16::from_be_bytes),
-        _ => None,
+/// Returns the text of a file, and true if replacement characters stand for invalid bytes in it.
+pub(super) fn lossy_text(mut bytes: Vec<u8>) -> (String, bool) {
+    let (text, _, has_lost_bytes) = encoding_rs::UTF_8.decode(&bytes);
+    match text {
+        Cow::Owned(text) => (text, has_lost_bytes),
+        // A list may be too large for a copy.
+        Cow::Borrowed(text) => {
+            let mark_bytes = bytes.len() - text.len();
+            bytes.drain(..mark_bytes);
+            (
+                String::from_utf8(bytes).expect("it was just checked"),
+                false,
+            )
+        }
     }
 }
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> String {
-    let units = bytes.as_chunks().0.iter().copied().map(unit);
-    let letters = char::decode_utf16(units);
-    letters
-        .map(|letter| letter.unwrap_or(char::REPLACEMENT_CHARACTER))
-        .collect()
+/// Refuses UTF-16 without a byte order mark, which is valid UTF-8 as far as it has only ASCII.
+pub(super) fn check_mark(text: &str) -> Result<(), NoText> {
+    match text.chars().take(2).any(|letter| letter == '\0') {
+        true => Err(NoText::Unmarked),
+        false => Ok(()),
+    }
 }
 
-fn place(error: &FromUtf8Error) -> NoText {
-    let good = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-    let begin = good.iter().rposition(|byte| *byte == b'\n');
-    NoText {
-        line: 1 + good.iter().filter(|byte| **byte == b'\n').count(),
-        byte: good.len() - begin.map_or(0, |begin| begin + 1) + 1,
+/// Gives a text without newlines one for each carriage return.
+pub(super) fn with_newlines(text: String) -> String {
+    match text.contains('\n') || !text.contains('\r') {
+        true => text,
+        false => text.replace('\r', "\n"),
     }
+}
+
+pub(super) fn as_toml(text: String) -> String {
+    with_ordinary_blanks(with_newlines(text))
 }
 
 fn is_odd_blank(letter: char) -> bool {
@@ -110,13 +139,14 @@ mod tests {
         for bytes in [
             TEXT.into(),
             marked.clone().into(),
-            utf16(TEXT, u16::to_le_bytes),
-            utf16(TEXT, u16::to_be_bytes),
             utf16(&marked, u16::to_le_bytes),
             utf16(&marked, u16::to_be_bytes),
             TEXT.replace('\n', "\r").into(),
         ] {
             assert_eq!(decoded(bytes).as_deref(), Ok(TEXT));
+        }
+        for unit in [u16::to_le_bytes, u16::to_be_bytes] {
+            assert_eq!(decoded(utf16(TEXT, unit)), Err(NoText::Unmarked));
         }
     }
 
@@ -136,7 +166,7 @@ mod tests {
             (b"version\nname \x80", 2, 6),
             (b"\n\n\xc3", 3, 1),
         ] {
-            assert_eq!(decoded(bytes.to_vec()), Err(NoText { line, byte }));
+            assert_eq!(decoded(bytes.to_vec()), Err(NoText::Invalid { line, byte }));
         }
     }
 }

@@ -101,7 +101,7 @@ fn read(file: impl Into<Vec<u8>>) -> Result<String, Vec<String>> {
 }
 
 /// Returns the text as editors and shells save it.
-fn saved(text: &str) -> [Vec<u8>; 9] {
+fn saved(text: &str) -> [Vec<u8>; 8] {
     let marked = format!("\u{feff}{}", text.replace('\n', "\r\n"));
     let utf16 =
         |text: &str, bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect();
@@ -113,7 +113,6 @@ fn saved(text: &str) -> [Vec<u8>; 9] {
         text.replace(' ', "\u{a0}").into(),
         utf16(&marked, u16::to_le_bytes),
         utf16(&marked, u16::to_be_bytes),
-        utf16(text, u16::to_le_bytes),
         latin1(text),
         latin1(&text.replace(' ', "\u{a0}")),
     ]
@@ -125,6 +124,19 @@ fn every_form_is_read_however_it_was_saved() {
         for (way, bytes) in saved(text).into_iter().enumerate() {
             assert_eq!(read(bytes).as_deref(), Ok(expected), "way {way}: {text}");
         }
+    }
+}
+
+#[test]
+fn utf_16_without_its_mark_is_refused_with_the_cause() {
+    for unit in [u16::to_le_bytes, u16::to_be_bytes] {
+        let bytes = "192.0.2.1\n".encode_utf16().flat_map(unit).collect();
+        let problems = weir_language::prefix_list(bytes).unwrap_err();
+        assert!(
+            problems[0]
+                .message
+                .contains("UTF-16 without a byte order mark")
+        );
     }
 }
 

@@ -30,13 +30,14 @@ pub async fn save_each<T: Clone + Send + Sync + 'static>(
 /// Like [`save_each`], for content that `write` produces in parts, so that it is never in memory as a whole.
 pub async fn stream_each<T: Clone + Send + Sync + 'static>(
     mut values: watch::Receiver<T>,
-    write: impl Fn(&T, &mut BufWriter<&File>) -> io::Result<()> + Copy + Send + 'static,
+    write: impl Fn(&T, &mut BufWriter<&File>) -> io::Result<()> + Clone + Send + 'static,
     file: PathBuf,
     what: &str,
 ) {
     let mut has_failed = false;
     while values.changed().await.is_ok() {
         let (value, path) = (values.borrow_and_update().clone(), file.clone());
+        let write = write.clone();
         let saved = spawn_blocking(move || {
             let mut bytes = 0;
             super::replace_by(&path, |file| {

@@ -15,7 +15,7 @@ use std::{
 use tracing::{error, info};
 use weir_bucket::KnownTable;
 use weir_known::KnownSources;
-use weir_model::Nanos;
+use weir_model::{Backoff, Nanos};
 use weir_system::durable;
 
 use crate::daemon::observation::FirstFailureLog;
@@ -36,7 +36,7 @@ const READABLE_BYTES: u64 = 64 << 20;
 pub(super) struct HistoryFile {
     path: PathBuf,
     due: Nanos,
-    pause: Duration,
+    pauses: Backoff,
     save: Option<Save>,
     failures: FirstFailureLog,
 }
@@ -46,7 +46,7 @@ impl HistoryFile {
         Self {
             path: directory.join(FILE),
             due: now + FIRST_PAUSE,
-            pause: FIRST_PAUSE,
+            pauses: Backoff::new(2 * FIRST_PAUSE, PERIOD),
             save: None,
             failures: FirstFailureLog::new(
                 "cannot save the known sources for the next start; will retry",
@@ -56,7 +56,7 @@ impl HistoryFile {
 
     /// Begins the short pauses anew, for a limit whose history is about to be learned.
     pub(super) fn save_soon(&mut self, now: Nanos) {
-        self.pause = FIRST_PAUSE;
+        self.pauses.reset();
         self.due = self.due.min(now + FIRST_PAUSE);
     }
 
@@ -83,8 +83,7 @@ impl HistoryFile {
         }
         let is_due = self.save.is_none() && now >= self.due;
         if is_due {
-            self.pause = (self.pause * 2).min(PERIOD);
-            self.due = now + self.pause;
+            self.due = now + self.pauses.next_pause();
         }
         match (sources, &mut self.save) {
             (Some(sources), Some(save)) => save.step(sources),

@@ -13,8 +13,8 @@ use weir_coord_core::{
     record::MemberRecord,
 };
 use weir_model::{
-    Limit, LimitId, Nanos, NodeId, Policy, Term, UnitsPerSecond, message::ListReport,
-    prefix::Prefix, time::millis,
+    Limit, LimitId, Nanos, NodeId, Policy, UnitsPerSecond, message::ListReport, prefix::Prefix,
+    time::millis,
 };
 use weir_proto::admin::v1;
 

@@ -68,13 +68,10 @@ struct Shared {
 impl World {
     /// Reads the state of `fleet` in the state directory, and follows the store from there.
     #[must_use]
-    pub fn start(requests: Store, state_dir: &Path, fleet: &str, security: Security) -> Self {
-        let store = WorldStore::new(requests.clone(), saved::read(state_dir, fleet));
-        tokio::spawn(saved::save_each(
-            store.copy(),
-            state_dir.join(FILE),
-            fleet.to_owned(),
-        ));
+    pub fn start(store: Store, state_dir: &Path, fleet: &str, security: Security) -> Self {
+        let file = saved::file(state_dir, fleet);
+        let store = WorldStore::new(store, file.read().unwrap_or_default().world);
+        tokio::spawn(saved::save_each(store.copy(), file));
         tokio::spawn(store.clone().mirror());
         let world = Self(Arc::new(Shared {
             name: fleet.to_owned(),

@@ -6,13 +6,13 @@ use toml::de::{DeTable, DeValue};
 
 use super::FileKind;
 use crate::{
-    decoded,
     experiment::is_experiment_file,
     quantity,
     requests::{
         amount::{self, Counted},
         is_requests_file,
     },
+    text::{as_toml, lossy_text},
 };
 
 const NODE_KEYS: [&str; 14] = [
@@ -87,8 +87,7 @@ impl FileKind {
     pub fn of_start(bytes: &[u8]) -> Option<Self> {
         let start = &bytes[..bytes.len().min(Self::START_BYTES)];
         // The cut may divide a character, and a list may have another encoding.
-        let text =
-            decoded(start.to_vec()).unwrap_or_else(|_| String::from_utf8_lossy(start).into_owned());
+        let text = as_toml(lossy_text(start.to_vec()).0);
         Self::of(if start.len() < Self::START_BYTES {
             &text
         } else {

@@ -27,7 +27,7 @@ pub const MAX_LIST_BYTES: u64 = 250_000_000;
 /// Returns a problem for each of the first few invalid lines, or one for a file that is no list at all, is empty
 /// or is too long.
 pub fn prefix_list(file: Vec<u8>) -> Result<Vec<Prefix>, Vec<Problem>> {
-    let text = encoding::text(file);
+    let text = checked_text(file).map_err(|problem| Vec::from([problem]))?;
     let prefixes = if json::begins(&text) {
         json::read(&text).map_err(|problem| Vec::from([problem]))?
     } else {
@@ -46,7 +46,7 @@ pub fn list_entries(
     file: Vec<u8>,
     mut each: impl FnMut(Option<u32>, Result<Prefix, Diagnostic>),
 ) -> Result<(), Problem> {
-    let text = encoding::text(file);
+    let text = checked_text(file)?;
     let without_lines = if json::begins(&text) {
         json::read(&text)?
     } else {
@@ -62,6 +62,14 @@ pub fn list_entries(
 #[must_use]
 pub fn list_text(file: Vec<u8>) -> String {
     encoding::text(file)
+}
+
+fn checked_text(file: Vec<u8>) -> Result<String, Problem> {
+    let text = encoding::text(file);
+    match crate::text::check_mark(&text) {
+        Ok(()) => Ok(text),
+        Err(error) => Err(error_at(1, Diagnostic::new(error.to_string()))),
+    }
 }
 
 /// Sorts prefixes, and removes those that others cover.

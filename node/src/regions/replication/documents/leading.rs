@@ -24,11 +24,10 @@ use crate::{
     requests::{LocalCopy, status},
     rpc::RequestSender,
 };
+use weir_model::Backoff;
 
-/// Shortest pause after a failure. It grows with the time since the first one.
-const MIN_RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// Longest such pause. Attempts go on for as long as this node leads.
-const MAX_RETRY_PAUSE: Duration = Duration::from_secs(2);
+/// The pauses after failures. Attempts go on for as long as this node leads.
+const RETRY_PAUSES: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 /// Time for which failures are not reported, since a conflict with another change passes by itself.
 const REPORT_DELAY: Duration = Duration::from_millis(1_500);
 
@@ -79,6 +78,7 @@ impl Task {
         let mut changes = copy.editions().changes(self.subject);
         let mut stored = copy.world().store().copy();
         let mut failing_since = None;
+        let mut pauses = RETRY_PAUSES;
         loop {
             let offered = offers.borrow_and_update().clone();
             let result = match self.is_source {
@@ -88,6 +88,7 @@ impl Task {
             match result {
                 Ok((edition, deviation)) => {
                     failing_since = None;
+                    pauses.reset();
                     reports.set(self.subject, deviation, "");
                     tokio::select! {
                         Ok(()) = offers.changed() => {}
@@ -102,7 +103,7 @@ impl Task {
                     }
                     tokio::select! {
                         Ok(()) = offers.changed() => {}
-                        () = sleep(failing.clamp(MIN_RETRY_PAUSE, MAX_RETRY_PAUSE)) => {}
+                        () = sleep(pauses.next_pause()) => {}
                     }
                 }
             }
