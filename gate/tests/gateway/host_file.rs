@@ -73,9 +73,9 @@ fn the_other_examples_are_valid() {
 
 #[test]
 fn errors_have_a_place_and_a_suggestion() {
-    let gate = Gate::new("version = 1");
+    let gate = Gate::new("version = 2");
     let limit = "[[limit]]\nname = \"a\"\nrate = \"1 requests/s\"\npromise = \"strict\"";
-    gate.write("strict.toml", &format!("version = 1\n{limit}"));
+    gate.write("strict.toml", &format!("version = 2\n{limit}"));
     gate.write("ratelimit/edge.yaml", "domain: edge\ndescriptor: []");
     let authority = Authority::create(Duration::from_secs(600)).unwrap();
     let node = Subject::Node(NodeId::from_u128(1));
@@ -229,7 +229,7 @@ fn errors_have_a_place_and_a_suggestion() {
 
 #[test]
 fn an_empty_host_file_gets_a_warning() {
-    let (code, output) = check(&Gate::new("version = 1"), "");
+    let (code, output) = check(&Gate::new("version = 2"), "");
     assert!(
         code == 0 && output.contains("serves no clients"),
         "{output}"
@@ -239,7 +239,7 @@ fn an_empty_host_file_gets_a_warning() {
 #[test]
 fn trusted_headers_without_proxies_get_a_warning() {
     let (code, output) = check(
-        &Gate::new("version = 1"),
+        &Gate::new("version = 2"),
         "client.trusted_headers = ['x-a']",
     );
     assert!(
@@ -250,7 +250,7 @@ fn trusted_headers_without_proxies_get_a_warning() {
 
 #[test]
 fn warnings_do_not_fail_the_check() {
-    let gate = Gate::new("version = 1")
+    let gate = Gate::new("version = 2")
         .with("WEIR_PEER", "a:1")
         .with("WEIR_PEERS_LISTEN", "127.0.0.1:7947");
     let text = "requests = \"DIR/edge.toml\"\nclient.trusted_proxies = [\"::/0\", \"127.0.0.1\"]";

@@ -134,7 +134,7 @@ async fn a_stop_closes_the_port_and_answers_the_last_request() {
 
 #[tokio::test]
 async fn the_rate_limit_service_runs_on_a_unix_socket_and_follows_its_files() {
-    let gate = Gate::new("version = 1");
+    let gate = Gate::new("version = 2");
     let url = format!("unix:{}/ratelimit.sock", gate.directory().display());
     let mut gate = with_service(gate, &url).start().await;
     for expected in [Code::Ok, Code::Ok, Code::OverLimit] {
@@ -297,7 +297,7 @@ async fn the_process_of_a_reload_is_no_child_of_the_old_one() {
 #[tokio::test]
 async fn the_reload_of_a_unit_reports_its_result() {
     let state = tempfile::tempdir().unwrap();
-    let gate = Gate::new("version = 1").with("STATE_DIRECTORY", state.path().display());
+    let gate = Gate::new("version = 2").with("STATE_DIRECTORY", state.path().display());
     let gate = gate.start().await;
     let reload = |gate: &Gate| {
         let main = gate.announcements().last().unwrap()["pid"].to_string();
@@ -362,7 +362,7 @@ async fn a_full_disk_under_the_logs_fails_no_request() {
 
 #[tokio::test]
 async fn a_time_namespace_with_an_offset_is_refused() {
-    let mut gate = Gate::new("version = 1");
+    let mut gate = Gate::new("version = 2");
     let unshare = ["/usr/bin/unshare", "--time", "--boottime=3600", "--fork"];
     gate.spawn_as(gate.command(&unshare));
     assert_eq!(gate.ended().await.code(), Some(1));
@@ -371,7 +371,7 @@ async fn a_time_namespace_with_an_offset_is_refused() {
 
 #[tokio::test]
 async fn a_socket_that_cannot_be_replaced_is_named_with_its_owner() {
-    let gate = Gate::new("version = 1");
+    let gate = Gate::new("version = 2");
     let path = gate.write("ratelimit.sock", "");
     let mut gate = with_service(gate, format!("unix:{}", path.display()));
     gate.spawn();

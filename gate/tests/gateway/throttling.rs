@@ -41,7 +41,7 @@ fn requests(service: &Backend) -> String {
         format!("[[route]]\nname = '{name}'\npath = '/{name}'\nservice = 'orders'\npriority = '{name}'\n")
     });
     format!(
-        "version = 1\n[[service]]\nname = 'orders'\nendpoints = ['{}']\nthrottle = 'adaptive'\n{}",
+        "version = 2\n[[service]]\nname = 'orders'\nendpoints = ['{}']\nthrottle = 'adaptive'\n{}",
         service.url(),
         routes.concat()
     )

@@ -28,8 +28,7 @@ impl Api {
         }
         let gate = Gate::new(
             &backend
-                .requests(&more)
-                .replace("version = 1", "version = 2"),
+                .requests(&more),
         )
         .start()
         .await;

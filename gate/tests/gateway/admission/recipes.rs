@@ -72,7 +72,7 @@ async fn each_recipe_accepts_the_tokens_of_its_issuer_for_its_audience() {
          [[limit]]\nname = 'plans'\nper = 'customer'\nrate = '99 requests/s'\nplans.gold = 'unlimited'\n{}",
         local(&recipes.concat())
     ));
-    let gate = Gate::new(&requests.replace("version = 1", "version = 2"));
+    let gate = Gate::new(&requests);
     let gate = gate
         .with("SSL_CERT_FILE", authority.path().display())
         .start()

@@ -26,7 +26,7 @@ impl Site {
             }
         })
         .await;
-        let gate = Gate::new(&backend.requests(more).replace("version = 1", "version = 2"));
+        let gate = Gate::new(&backend.requests(more));
         let log = gate.directory().join("access.log");
         let gate = gate
             .set("client.trusted_proxies", "['127.0.0.0/8']")

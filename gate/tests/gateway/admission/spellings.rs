@@ -205,7 +205,7 @@ async fn other_headers_with_dots_pass_in_both_versions() {
         site.gate
             .apply(&format!(
                 "{}# {version}",
-                requests.replace("version = 1", version)
+                requests.replace("version = 2", version)
             ))
             .await;
         site.gate

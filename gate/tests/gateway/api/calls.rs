@@ -180,7 +180,7 @@ async fn a_limit_with_routes_and_actions_has_one_counter_for_both() {
         ),
         ("calls", "quota = '0 tokens/month'"),
     ]);
-    let gate = Gate::new(&backend.requests(&limits.replace("version = 1", "")));
+    let gate = Gate::new(&backend.requests(&limits.replace("version = 2", "")));
     let gate = gate
         .set("client.trusted_proxies", "['127.0.0.0/8']")
         .with_api()

@@ -29,7 +29,7 @@ pub(crate) fn file(limits: &[(&str, &str)]) -> String {
             keys.replace("; ", "\n")
         )
     });
-    "version = 1\n[[action]]\nname = 'send'\nattributes = ['to', 'topic']\n".to_owned()
+    "version = 2\n[[action]]\nname = 'send'\nattributes = ['to', 'topic']\n".to_owned()
         + &String::from_iter(limits)
 }
 

@@ -28,7 +28,7 @@ const TOKEN: &str = "correct-horse+7/battery=";
 const HEADERS: [(&str, &str); 2] = [("host", "localhost"), ("content-type", "application/json")];
 
 /// An action with two calls for each phone, and one with 100,000 for all. Neither refills during a test.
-const SMS: &str = r#"version = 1
+const SMS: &str = r#"version = 2
 action = [{ name = "sms", attributes = ["phone"] }, { name = "summarize" }]
 limit = [
     { name = "phone", actions = ["sms"], per = ["phone"], rate = "1 requests/h", burst = "2 requests" },

@@ -57,7 +57,7 @@ async fn logs(process: &Process, text: &str) {
 
 #[tokio::test]
 async fn a_file_with_actions_gets_the_usual_ports_and_the_printed_call_works() {
-    let requests = r#"version = 1
+    let requests = r#"version = 2
         action = [{ name = "export", attributes = ["kind"] }]
         limit = [{ name = "few", actions = ["export"], per = ["kind", "customer", "address"], concurrent = "1 requests" }]
     "#;
@@ -88,7 +88,7 @@ async fn a_file_with_actions_gets_the_usual_ports_and_the_printed_call_works() {
 
 #[tokio::test]
 async fn the_ports_are_closed_by_default_and_the_log_says_when_actions_need_them() {
-    let files = Gate::new("version = 1");
+    let files = Gate::new("version = 2");
     let network = Network::new(&files).await;
     let gate = network
         .run(r#""$0" --requests edge.toml"#, "metrics on")

@@ -18,7 +18,7 @@ async fn a_strict_limit_settles_tickets_and_refuses_without_an_owner() {
         "model",
         "quota = '100 tokens/month'; reserve = '30 tokens'; promise = 'strict'",
     )]);
-    let mut fleet = EchoFleet::<1>::start(&limits.replace("version = 1", ""), Gate::with_api).await;
+    let mut fleet = EchoFleet::<1>::start(&limits.replace("version = 2", ""), Gate::with_api).await;
     settle_and_cancel(&fleet.gates[0]).await;
     fleet.nodes[0].kill();
     let mut redis = Redis::to(&fleet.gates[0]).await;
@@ -54,7 +54,7 @@ async fn a_strict_quota_holds_between_resets_with_old_tickets_reloads_and_kills(
         "all",
         "routes = 'all'; quota = '1000 requests/month'; promise = 'strict'; reset = true",
     )]);
-    let mut fleet = EchoFleet::<3>::start(&limits.replace("version = 1", ""), |gate| {
+    let mut fleet = EchoFleet::<3>::start(&limits.replace("version = 2", ""), |gate| {
         gate.with_api().with_state_in_memory()
     })
     .await;

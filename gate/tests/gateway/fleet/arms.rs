@@ -224,7 +224,7 @@ async fn the_service_of_an_arm_has_its_checks_and_no_forbidden_socket(lab: &Lab)
         "{}[[route]]\nname = 'shop'\nhost = 'shop.test'\npath = '/'\nservice = 'v1'\nauth = []\n\
          [[service]]\nname = 'canary'\nsticky = 'header:x-user'\nhealth = '/up'\n\
          endpoints = ['{}', {{ url = 'unix:{}/ratelimit.sock', weight = 999 }}]\n",
-        lab.document.replace("version = 1", "version = 2"),
+        lab.document,
         canary.url(),
         gate.directory().display(),
     );
@@ -508,7 +508,7 @@ impl Lab {
         .await;
         let backend = |name| Backend::with(move |request| serve(name, request));
         let backends = [backend("v1").await, backend("v2").await];
-        let mut document = format!("version = 1\n{LIMITS}");
+        let mut document = format!("version = 2\n{LIMITS}");
         for (name, backend) in ["v1", "v2"].iter().zip(&backends) {
             document += &format!(
                 "[[service]]\nname = '{name}'\nendpoints = ['h2c://{}']\n",

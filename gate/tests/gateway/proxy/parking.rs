@@ -108,7 +108,7 @@ async fn a_client_that_reads_late_gets_every_short_response() {
     const RESPONSES: usize = 1_500;
     let body = "x".repeat(4_000);
     let requests = format!(
-        "version = 1\n[[route]]\nname = 'all'\npath = '/'\nrespond = {{ status = 200, body = '{body}' }}"
+        "version = 2\n[[route]]\nname = 'all'\npath = '/'\nrespond = {{ status = 200, body = '{body}' }}"
     );
     let gate = Gate::new(&requests)
         .set_text("timeouts.idle", "1s")

@@ -10,7 +10,7 @@ use crate::gateway::support::{Backend, Client, Gate, free_address, request};
 async fn start() -> (Backend, Gate) {
     let backend = Backend::with(async |_| pending().await).await;
     let requests = [
-        format!("version = 1\n[defaults]\nhost = 'gate.test'\nauth = []\n[[service]]\nname = 'backend'\nendpoints = ['{}']\n", backend.url()),
+        format!("version = 2\n[defaults]\nhost = 'gate.test'\nauth = []\n[[service]]\nname = 'backend'\nendpoints = ['{}']\n", backend.url()),
         format!("[[service]]\nname = 'gone'\nendpoints = ['http://{}']\n", free_address()),
         "[[auth]]\nname = 'keys'\napi_keys.header = 'x-api-key'\n".into(),
         "[[limit]]\nname = 'one'\nroutes = ['limited']\nper = ['address']\nrate = '1 requests/day'\n".into(),

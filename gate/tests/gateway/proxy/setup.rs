@@ -24,7 +24,7 @@ pub(super) async fn echo_gate(more: &str) -> (Backend, Gate) {
 /// Returns a requests file with one route for all paths. `more` follows the keys of its service.
 pub(super) fn service(endpoints: &[String], more: &str) -> String {
     format!(
-        "version = 1\n[[route]]\nname = 'all'\npath = '/'\nservice = 'backend'\n\
+        "version = 2\n[[route]]\nname = 'all'\npath = '/'\nservice = 'backend'\n\
          [[service]]\nname = 'backend'\nendpoints = {endpoints:?}\n{more}\n"
     )
 }

@@ -13,7 +13,7 @@ async fn site(version: u8, more: &str) -> (Backend, Gate) {
     let backend = Backend::echo().await;
     let guards = "[defaults]\nauth = []\n[[auth]]\nname = 'staff'\napi_keys = {}\n";
     let file = backend.requests(&[guards, &route("admin", "auth = 'staff'"), more].concat());
-    let gate = Gate::new(&file.replace("version = 1", &format!("version = {version}")));
+    let gate = Gate::new(&file.replace("version = 2", &format!("version = {version}")));
     let gate = gate
         .set("client.trusted_proxies", "['127.0.0.1/32']")
         .set("client.forward_auth", "['127.0.0.1/32']");

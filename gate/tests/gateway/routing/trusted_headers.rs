@@ -19,7 +19,7 @@ async fn site(version: u8, listed: &[&str], more: &str) -> (Backend, Gate) {
     let backend = Backend::echo().await;
     let file = backend
         .requests(more)
-        .replace("version = 1", &format!("version = {version}"));
+        .replace("version = 2", &format!("version = {version}"));
     let gate = Gate::new(&file)
         .set("client.trusted_proxies", "['127.0.0.1/32']")
         .set("client.forward_auth", "['127.0.0.1/32']")

@@ -142,7 +142,7 @@ impl Backend {
     /// `more` follows the last key of the route.
     pub(crate) fn requests(&self, more: &str) -> String {
         format!(
-            "version = 1\n[[service]]\nname = \"backend\"\nendpoints = [\"{}\"]\n\
+            "version = 2\n[[service]]\nname = \"backend\"\nendpoints = [\"{}\"]\n\
              [[route]]\nname = \"all\"\npath = \"/\"\nservice = \"backend\"\n{more}\n",
             self.url()
         )
