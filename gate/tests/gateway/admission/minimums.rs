@@ -26,12 +26,7 @@ impl Api {
         for (name, keys) in limits {
             more += &format!("[[limit]]\nname = '{name}'\n{}\n", keys.replace("; ", "\n"));
         }
-        let gate = Gate::new(
-            &backend
-                .requests(&more),
-        )
-        .start()
-        .await;
+        let gate = Gate::new(&backend.requests(&more)).start().await;
         Self {
             issuer,
             gate,
