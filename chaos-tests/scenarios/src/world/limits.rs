@@ -62,7 +62,8 @@ scope = "world"
 /// Returns a packet limits file that also drops the datagrams of one source, by which a probe recognises it.
 pub(crate) fn packets_file_blocking(source: Ipv4Addr) -> String {
     packets_file()
-        + &format!("\n[[limit]]\nname = \"marker\"\nfrom = [\"{source}/32\"]\nblock = true\n")
+        // A region of release 0.8.0 rewrites these spellings, unless the source has done so.
+        + &format!("\n[[limit]]\nname = \"marker\"\nfrom = \"{source}/255.255.255.255\"\nblock = true\n")
 }
 
 /// Returns the requests file, which has a route to the service for each limit.

@@ -7,6 +7,7 @@ use std::{
     cell::RefCell,
     collections::{BTreeMap, BTreeSet},
     fmt,
+    ops::Range,
 };
 
 use toml::{
@@ -15,11 +16,11 @@ use toml::{
 };
 
 use crate::{
-    additions::{Additions, Completed},
     mistake,
     outcome::{NamedList, Need, Outcome},
     position::LineIndex,
     problem::{Diagnostic, Problem, Severity},
+    rewrite::{RewriteResult, Rewrites},
     suggest::closest,
 };
 
@@ -34,7 +35,7 @@ pub(super) struct Notes<'t> {
     /// Lines with a syntax error. Further problems there are consequences of it.
     broken_lines: BTreeSet<u32>,
     found: RefCell<Vec<ProblemAt>>,
-    additions: Additions,
+    rewrites: Rewrites,
     /// True if the text comes from its author, so defaults have to be written into the stored document.
     is_draft: bool,
     /// The mark around an unknown key in messages.
@@ -80,7 +81,7 @@ impl<'t> Document<'t> {
                 lines,
                 broken_lines,
                 found: RefCell::new(found),
-                additions: Additions::default(),
+                rewrites: Rewrites::default(),
                 is_draft: false,
                 quote: '`',
                 need: RefCell::new(None),
@@ -115,9 +116,9 @@ impl<'t> Document<'t> {
             .is_some_and(|value| value.get_ref().is_table() || value.get_ref().is_array())
     }
 
-    /// Returns the text with the additions for the stored document.
-    pub(super) fn completed(&self) -> Completed {
-        self.notes.additions.applied_to(self.notes.lines.text())
+    /// Returns the text with the replacements for the stored document.
+    pub(super) fn rewritten(&self) -> RewriteResult {
+        self.notes.rewrites.applied_to(self.notes.lines.text())
     }
 
     /// Returns the table of the whole document.
@@ -551,6 +552,25 @@ impl<'d> Value<'d> {
         &self.notes.lines.text()[self.value.span()]
     }
 
+    /// Replaces the value by `text` in the stored document. It has the same meaning.
+    pub(super) fn store(&self, text: &str) {
+        let bytes = self.value.span();
+        self.notes.rewrites.replace(bytes, text.to_string());
+    }
+
+    /// Replaces the value by a string without characters to escape.
+    pub(super) fn store_string(&self, text: &str) {
+        self.store(&format!("\"{text}\""));
+    }
+
+    /// Replaces the value by a list with this element in the stored document.
+    pub(super) fn store_as_list(&self) {
+        let Range { start, end } = self.value.span();
+        let rewrites = &self.notes.rewrites;
+        rewrites.replace(start..start, "[".to_string());
+        rewrites.replace(end..end, "]".to_string());
+    }
+
     /// Inserts another key before this one in the stored document.
     pub(super) fn store_before(&self, key: &str, value: &str) {
         let text = self.notes.lines.text();
@@ -559,7 +579,8 @@ impl<'d> Value<'d> {
         let indentation = line.flatten().unwrap_or_default();
         let separator = if is_inline { ", " } else { "\n" };
         let addition = format!("{key} = \"{value}\"{separator}{indentation}");
-        self.notes.additions.insert(self.key_start, addition);
+        let rewrites = &self.notes.rewrites;
+        rewrites.replace(self.key_start..self.key_start, addition);
     }
 
     /// Returns true if defaults have to be written into the stored document.

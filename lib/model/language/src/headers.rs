@@ -31,7 +31,9 @@ fn numbered_protocol(value: &Value<'_>) -> Option<Protocol> {
         false => u8::try_from(value.integer(1..=u64::from(u8::MAX))?).ok()?,
     };
     let protocol = Protocol::of(number);
-    if matches!(protocol, Protocol::Other(_)) && EXTENSION_HEADERS.contains(&number) {
+    if !matches!(protocol, Protocol::Other(_)) {
+        value.store_string(&protocol.to_string());
+    } else if EXTENSION_HEADERS.contains(&number) {
         value.warning(Diagnostic::new(format!(
             "in IPv6, {number} is an extension header, and limits see the protocol behind it"
         )));

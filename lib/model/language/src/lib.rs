@@ -10,7 +10,6 @@
 //! [`requests`] file.
 #![forbid(unsafe_code)]
 
-mod additions;
 pub mod calendar;
 mod compile;
 mod conflict;
@@ -46,6 +45,7 @@ mod reading;
 pub mod regions;
 pub mod requests;
 mod revision;
+mod rewrite;
 pub mod splits;
 mod suggest;
 mod syntax;
@@ -104,7 +104,7 @@ impl Scope {
         let document = Document::draft(text);
         let is_for_fleet = document.has("fleet");
         let (version, policy) = policy::read(document.root(), self);
-        let stored = document.completed();
+        let stored = document.rewritten();
         let mut draft = Draft {
             outcome: document.finish(policy),
             document: stored.text,
@@ -125,8 +125,8 @@ pub fn check(text: &str) -> Outcome<Policy> {
 
 /// A limits file as its author wrote it, and the document that `weir apply` stores.
 ///
-/// The stored document states the defaults that have another meaning in documents without their keys. So all hosts
-/// of a fleet enforce the same policy.
+/// The stored document has plain spellings, and states the defaults that have another meaning in documents without
+/// their keys. So all hosts of a fleet enforce the same policy.
 #[derive(Clone, Debug)]
 pub struct Draft {
     /// The content of the file. Positions refer to the author's text.

@@ -365,6 +365,11 @@ fn flags(value: &Value<'_>) -> Option<TcpFlags> {
         let Some((bit, must_be_set)) = element.parsed(flag) else {
             continue;
         };
+        if let Some(text) = element.string()
+            && text.contains(|letter: char| letter.is_ascii_uppercase())
+        {
+            element.store_string(&text.to_ascii_lowercase());
+        }
         if flags.mask & bit != 0 {
             element.error(
                 Diagnostic::new("the flag is already in the list")

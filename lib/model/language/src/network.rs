@@ -39,6 +39,9 @@ impl<'d> Value<'d> {
         }
         let read = |element: Value<'d>| {
             let found = element.parsed(prefix)?;
+            if element.string()?.parse::<Prefix>() != Ok(found) {
+                element.store_string(&found.to_string());
+            }
             reach::check_address(&element, found);
             Some((element, found))
         };
@@ -158,6 +161,11 @@ fn port_range(value: &Value<'_>) -> Option<PortRange> {
             last: port,
         });
     }
+    let text = value.string()?;
+    let plain = text.replace([':', '–'], "-");
+    if plain != text {
+        value.store_string(&plain);
+    }
     value.parsed(|text| {
         let complain = || {
             Diagnostic::new(format!(
@@ -166,7 +174,7 @@ fn port_range(value: &Value<'_>) -> Option<PortRange> {
             ))
             .suggest(ports_meant(text))
         };
-        let (first, last) = text.split_once(['-', ':', '–']).unwrap_or((text, text));
+        let (first, last) = plain.split_once('-').unwrap_or((&plain, &plain));
         let port = |digits: &str| digits.trim().parse::<u16>().map_err(|_| complain());
         let (first, last) = (port(first)?, port(last)?);
         if first > last {

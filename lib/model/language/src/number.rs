@@ -28,8 +28,8 @@ pub(super) struct Number<'t> {
     pub(super) written: &'t str,
     /// The text after it, without surrounding blanks.
     pub(super) rest: &'t str,
-    /// True if it has no exponent, and no marks other than underscores and a point.
-    is_plain: bool,
+    /// True if it has its plain spelling.
+    pub(super) is_plain: bool,
 }
 
 impl Decimal {
@@ -88,7 +88,10 @@ impl<'t> Number<'t> {
             }
         };
         let decimals = i32::try_from(decimals).map_err(|_| None)?;
-        let is_plain = has_usual_marks && exponent.is_none();
+        let is_plain = has_usual_marks
+            && exponent.is_none()
+            && decimals <= MAX_DECIMALS
+            && digits.parse::<u64>().is_ok();
         let exponent = exponent.unwrap_or(0) - decimals;
         Ok(Self {
             value: Decimal::scaled(&digits, exponent).ok_or(None)?,

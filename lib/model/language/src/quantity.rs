@@ -4,13 +4,16 @@
 //! may belong to the number or to the unit. A byte has eight bits.
 //!
 //! People and templates use other spellings, such as `1e+06 packets per second`. Unambiguous ones are
-//! accepted.
+//! accepted; a [`Reading`] has the plain spelling for the stored document.
 
 use std::time::Duration;
 
 use weir_model::{policy::Cost, time::LONGEST_PERIOD};
 
-pub use crate::{number::whole, reading::Reading};
+pub use crate::{
+    number::whole,
+    reading::{Reading, Wording},
+};
 use crate::{
     number::{Decimal, Fault, Number},
     problem::Diagnostic,
@@ -56,7 +59,7 @@ impl Fraction {
     }
 }
 
-/// The periods that advice uses.
+/// The periods of plain spellings.
 const PLAIN_PERIODS: [(&str, Duration); 3] = [
     ("s", Duration::from_secs(1)),
     ("min", Duration::from_secs(60)),
@@ -75,7 +78,7 @@ pub fn rate(text: &str) -> Result<Reading<Rate>, Diagnostic> {
     let Some((amount, every)) = text.split_once('/').or_else(|| text.split_once(" per ")) else {
         return abbreviated(text);
     };
-    let period = period(text, every)?;
+    let (period, has_plain_period) = period(text, every)?;
     let number = number(amount, RATE_EXAMPLES)?;
     let Some(unit) = Unit::of(number.rest)? else {
         return Err(without_unit(amount).suggest(format!(
@@ -94,15 +97,21 @@ pub fn rate(text: &str) -> Result<Reading<Rate>, Diagnostic> {
         tokens,
         period,
     };
+    let is_plain = number.is_plain && unit.is_plain && has_plain_period && text.contains('/');
     Ok(Reading {
         meaning: rate,
+        wording: match rate.in_plain_words() {
+            Some(words) if !is_plain => Wording::Other(words),
+            _ => Wording::Plain,
+        },
         warning: point_for_thousands(text, &number, || counted(tokens, cost)),
     })
 }
 
 impl Rate {
-    /// Returns the rate per second, minute or hour, if it has a whole number of tokens in one of these.
-    fn in_plain_words(self) -> Option<String> {
+    /// Returns the rate in its plain spelling, if it has a whole number of tokens in
+    /// one of the plain periods.
+    pub(super) fn in_plain_words(self) -> Option<String> {
         PLAIN_PERIODS.iter().find_map(|(name, period)| {
             let tokens = u128::from(self.tokens) * period.as_nanos();
             let is_whole = tokens.is_multiple_of(self.period.as_nanos());
@@ -112,8 +121,9 @@ impl Rate {
     }
 }
 
-/// Parses the period after the slash. `text` is the whole rate.
-pub(super) fn period(text: &str, every: &str) -> Result<Duration, Diagnostic> {
+/// Parses the period after the slash, and returns true with it if its spelling is plain. `text` is the
+/// whole rate.
+pub(super) fn period(text: &str, every: &str) -> Result<(Duration, bool), Diagnostic> {
     let every = every.trim();
     let complain = || {
         Diagnostic::new(format!("\"{}\" is not a period", every.escape_debug()))
@@ -140,7 +150,7 @@ pub(super) fn period(text: &str, every: &str) -> Result<Duration, Diagnostic> {
                 .suggest("a period is at most 31 days"),
         );
     }
-    Ok(period)
+    Ok((period, count.is_none() && plain_name(period) == Some(name)))
 }
 
 fn plain_name(period: Duration) -> Option<&'static str> {
@@ -189,9 +199,14 @@ pub fn size(text: &str) -> Result<Reading<Size>, Diagnostic> {
     let tokens = tokens(text, &number, unit, cost.name(), || {
         String::from("write a whole number")
     })?;
+    let words = counted(tokens, cost);
     Ok(Reading {
         meaning: Size { cost, tokens },
-        warning: point_for_thousands(text, &number, || counted(tokens, cost)),
+        wording: match number.is_plain && unit.is_plain {
+            true => Wording::Plain,
+            false => Wording::Other(words.clone()),
+        },
+        warning: point_for_thousands(text, &number, || words),
     })
 }
 
@@ -269,6 +284,10 @@ pub fn percentage(text: &str) -> Result<Reading<Fraction>, Diagnostic> {
     }
     Ok(Reading {
         meaning: fraction,
+        wording: match number.is_plain && number.rest == "%" {
+            true => Wording::Plain,
+            false => Wording::Other(format!("{}%", number.value)),
+        },
         warning: None,
     })
 }
@@ -352,7 +371,15 @@ fn abbreviated(text: &str) -> Result<Reading<Rate>, Diagnostic> {
         Some((prefix, word)) if word == "byte" => {
             Err(complain().suggest(format!("did you mean \"{written} {prefix}{word}/s\"?")))
         }
-        Some((prefix, word)) => rate(&format!("{written}{prefix} {word}/s")),
+        Some((prefix, word)) => {
+            rate(&format!("{written}{prefix} {word}/s")).map(|reading| Reading {
+                wording: match reading.wording {
+                    Wording::Plain => Wording::Other(format!("{written}{prefix} {word}/s")),
+                    other => other,
+                },
+                ..reading
+            })
+        }
         None => Err(complain().suggest(match Unit::of(number.rest) {
             Ok(Some(_)) => format!(
                 "it has no period: write \"{}/s\"",
@@ -386,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn rates_are_read() {
+    fn plain_rates_are_stored_as_written() {
         for (text, cost, tokens, period) in [
             ("1 packet/s", Cost::Packets, 1, SECOND),
             ("100k packets/s", Cost::Packets, 100_000, SECOND),
@@ -408,6 +435,7 @@ mod tests {
                     tokens,
                     period,
                 },
+                wording: Wording::Plain,
                 warning: None,
             };
             assert_eq!(rate(text), Ok(expected), "{text}");
@@ -415,7 +443,7 @@ mod tests {
     }
 
     #[test]
-    fn common_spellings_mean_the_same_as_plain_ones() {
+    fn common_spellings_have_a_plain_one() {
         for (text, words) in [
             ("6 connections/30s", "12 connections/min"),
             ("100 packets/5 min", "20 packets/min"),
@@ -435,7 +463,9 @@ mod tests {
             ("50 Mbps", "50M bit/s"),
         ] {
             let read = rate(text).unwrap_or_else(|diagnostic| panic!("{text}: {diagnostic}"));
+            assert_eq!(read.wording, Wording::Other(words.into()), "{text}");
             let plain = rate(words).unwrap();
+            assert_eq!(plain.wording, Wording::Plain, "{words}");
             let per_hour = |rate: Rate| {
                 let tokens = u128::from(rate.tokens) * 3_600_000_000_000;
                 (rate.cost, tokens / rate.period.as_nanos())
@@ -448,6 +478,7 @@ mod tests {
             ("1 packet/7s", 1, SECOND * 7),
         ] {
             let read = rate(text).unwrap();
+            assert_eq!(read.wording, Wording::Plain, "{text}");
             assert_eq!((read.meaning.tokens, read.meaning.period), (tokens, period));
         }
     }
@@ -501,13 +532,14 @@ mod tests {
     }
 
     #[test]
-    fn sizes_are_read() {
-        for (text, tokens) in [
-            ("20k packets", 20_000),
-            ("2e3 packets", 2_000),
-            ("1 conn", 1),
+    fn sizes_have_a_plain_spelling() {
+        for (text, tokens, wording) in [
+            ("20k packets", 20_000, Wording::Plain),
+            ("2e3 packets", 2_000, Wording::Other("2000 packets".into())),
+            ("1 conn", 1, Wording::Other("1 connection".into())),
         ] {
-            assert_eq!(size(text).unwrap().meaning.tokens, tokens, "{text}");
+            let read = size(text).unwrap();
+            assert_eq!((read.meaning.tokens, read.wording), (tokens, wording));
         }
     }
 
@@ -545,6 +577,8 @@ mod tests {
             let read = percentage(text).map(|read| read.meaning.of(whole));
             assert_eq!(read, Ok(part), "{text}");
         }
+        let read = percentage("5e-1 percent").unwrap();
+        assert_eq!(read.wording, Wording::Other("0.5%".into()));
         for text in ["", "%", "5", "100.1%", "-1%", "0.0000000001%"] {
             assert!(percentage(text).is_err(), "{text}");
         }

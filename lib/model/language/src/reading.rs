@@ -1,4 +1,5 @@
-//! Conversion of single values. Common spellings are accepted.
+//! Conversion of single values. Common spellings are accepted, and the stored document gets the
+//! [plain one](crate::rewrite).
 
 use std::ops::RangeInclusive;
 
@@ -6,23 +7,35 @@ use toml::de::DeValue;
 
 use crate::{document::Value, number::whole, problem::Diagnostic, suggest::closest};
 
-/// The meaning of a text.
+/// The meaning of a text, and its spelling.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reading<T> {
     /// The meaning.
     pub meaning: T,
+    /// The spelling in the stored document.
+    pub wording: Wording,
     /// A warning, if the author may have meant something else.
     pub warning: Option<Diagnostic>,
 }
 
 impl<T> Reading<T> {
-    /// Returns an unambiguous meaning.
+    /// Returns an unambiguous meaning in a plain spelling.
     pub const fn plain(meaning: T) -> Self {
         Self {
             meaning,
+            wording: Wording::Plain,
             warning: None,
         }
     }
+}
+
+/// The spelling of a text in the stored document.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Wording {
+    /// The text is stored as it is.
+    Plain,
+    /// This equivalent text is stored.
+    Other(String),
 }
 
 /// The meaning of a key's value, with its position.
@@ -79,9 +92,16 @@ impl<'d> Value<'d> {
             _ => read(self.string()?),
         };
         match read {
-            Ok(Reading { meaning, warning }) => {
+            Ok(Reading {
+                meaning,
+                wording,
+                warning,
+            }) => {
                 if let Some(warning) = warning {
                     self.warning(warning);
+                }
+                if let Wording::Other(words) = wording {
+                    self.store_string(&words);
                 }
                 Some(meaning)
             }
@@ -100,7 +120,10 @@ impl<'d> Value<'d> {
             return None;
         };
         let same = |(word, _): &&(&str, T)| word.eq_ignore_ascii_case(found.trim());
-        if let Some((_, meaning)) = words.iter().find(same) {
+        if let Some((word, meaning)) = words.iter().find(same) {
+            if *word != found {
+                self.store_string(word);
+            }
             return Some(*meaning);
         }
         let known = known();
@@ -139,6 +162,7 @@ impl<'d> Value<'d> {
                     self.expected(&format!("the number {expected}"));
                     return None;
                 };
+                self.store(&number.to_string());
                 (number.to_string(), Some(number))
             }
             _ => {
@@ -165,7 +189,8 @@ impl<'d> Value<'d> {
             let mut words = words.into_iter();
             words.find(|(word, _)| word.eq_ignore_ascii_case(text.trim()))
         });
-        if let Some((_, meaning)) = in_string {
+        if let Some((word, meaning)) = in_string {
+            self.store(word);
             return Some(meaning);
         }
         let boolean = found.as_bool();
@@ -179,6 +204,7 @@ impl<'d> Value<'d> {
     #[must_use]
     pub fn list(&self, most: usize) -> Option<Vec<Value<'d>>> {
         let Some(elements) = self.value.get_ref().as_array() else {
+            self.store_as_list();
             return Some(Vec::from([self.clone()]));
         };
         let values = || elements.iter().map(|element| self.sibling(element));

@@ -4,7 +4,7 @@ use weir_model::policy::Cost;
 
 use crate::{problem::Diagnostic, suggest::closest};
 
-/// Prefixes of units.
+/// Prefixes of units. The plain ones come first.
 pub(super) const PREFIXES: [(&str, u64); 14] = [
     ("", 1),
     ("k", 1_000),
@@ -22,7 +22,8 @@ pub(super) const PREFIXES: [(&str, u64); 14] = [
     ("mega", 1_000_000),
     ("giga", 1_000_000_000),
 ];
-/// Names of units.
+const PLAIN_PREFIXES: usize = 4;
+/// Names of units. The plain ones come first.
 const WORDS: [(&str, Cost, u64); 14] = [
     ("packets", Cost::Packets, 1),
     ("packet", Cost::Packets, 1),
@@ -39,6 +40,7 @@ const WORDS: [(&str, Cost, u64); 14] = [
     ("octets", Cost::Bits, 8),
     ("octet", Cost::Bits, 8),
 ];
+const PLAIN_WORDS: usize = 8;
 
 /// The unit of a rate or size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +48,8 @@ pub(super) struct Unit {
     pub(super) cost: Cost,
     /// The number of tokens in one unit, including the prefix, and eight bits for a byte.
     pub(super) tokens: u64,
+    /// True if it has its plain spelling.
+    pub(super) is_plain: bool,
 }
 
 impl Unit {
@@ -54,17 +58,19 @@ impl Unit {
         if PREFIXES.iter().any(|(prefix, _)| *prefix == text) {
             return Ok(None);
         }
-        for (prefix, factor) in PREFIXES {
+        for (prefix_index, (prefix, factor)) in PREFIXES.iter().enumerate() {
             let Some(name) = text.strip_prefix(prefix).map(str::trim_start) else {
                 continue;
             };
             let is_name = |(word, ..): &(&str, Cost, u64)| word.eq_ignore_ascii_case(name);
-            let Some((_, cost, tokens)) = WORDS.into_iter().find(is_name) else {
+            let Some(index) = WORDS.iter().position(is_name) else {
                 continue;
             };
+            let (word, cost, tokens) = WORDS[index];
             return Ok(Some(Self {
                 cost,
                 tokens: factor * tokens,
+                is_plain: prefix_index < PLAIN_PREFIXES && index < PLAIN_WORDS && word == name,
             }));
         }
         Err(unknown(text))

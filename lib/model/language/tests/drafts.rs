@@ -37,11 +37,7 @@ fn messages(severity: Severity, lines: &str) -> Vec<String> {
 }
 
 #[test]
-fn other_spellings_are_stored_as_written_and_mean_the_same() {
-    let policy = |lines: &str| {
-        assert_eq!(stored(lines), lines);
-        Draft::of(&limit(lines)).outcome.value
-    };
+fn stored_documents_have_plain_spellings() {
     const RATE: &str = "rate = \"1k packets/s\"";
     for (line, expected) in [
         ("proto = \"UDP\"", "proto = \"udp\""),
@@ -72,20 +68,16 @@ fn other_spellings_are_stored_as_written_and_mean_the_same() {
         ("burst = \"2 000 packets\"", "burst = \"2000 packets\""),
     ] {
         assert_eq!(
-            policy(&format!("{RATE}\n{line}")),
-            policy(&format!("{RATE}\n{expected}"))
+            stored(&format!("{RATE}\n{line}")),
+            format!("{RATE}\n{expected}")
         );
     }
     assert_eq!(
-        policy("rate = \"6 connections/10s\" # a guess\nproto = \"tcp\"\nburst = \"9 conns\""),
-        policy("rate = \"36 connections/min\"\nproto = \"tcp\"\nburst = \"9 connections\"")
-    );
-    assert_eq!(
-        policy("rate = \"48 packets/day\""),
-        policy("rate = \"2 packets/h\"")
+        stored("rate = \"6 connections/10s\" # a guess\nproto = \"tcp\"\nburst = \"9 conns\""),
+        "rate = \"36 connections/min\" # a guess\nproto = \"tcp\"\nburst = \"9 connections\""
     );
     let quoted = Draft::of("version = \"1\"\n[[limit]]\nname = \"a\"\nrate = \"1k packets/s\"\n");
-    assert!(weir_language::parse(&quoted.document).is_ok());
+    assert!(quoted.document.starts_with("version = 1\n"));
 }
 
 /// In a stored document of format 1, the default burst is a tenth of a second.
@@ -198,6 +190,20 @@ fn lines_of_the_stored_document_map_to_the_file() {
             "{stored} {found}"
         );
     }
+}
+
+#[test]
+fn a_rate_without_a_plain_spelling_is_stored_as_written() {
+    let day = limit("rate = \"500 packets/day\"");
+    let draft = Scope::Fleet.draft(&day);
+    assert!(draft.outcome.value.is_some() && draft.document.contains("\"500 packets/day\""));
+    let hour = limit("rate = \"48 packets/day\"");
+    assert!(
+        Scope::Fleet
+            .draft(&hour)
+            .document
+            .contains("\"2 packets/h\"")
+    );
 }
 
 #[test]

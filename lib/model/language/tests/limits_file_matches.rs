@@ -82,9 +82,9 @@ fn every_new_key_shows_in_differences_and_needs_a_new_host() {
 }
 
 #[test]
-fn the_number_of_a_common_protocol_means_its_name() {
+fn the_number_of_a_common_protocol_is_stored_as_its_name() {
     let numbered = Draft::of(&text(1, RATE, "proto = 17\nports = [53]")).document;
-    assert_eq!(limit(&numbered).matches.protocol, Protocol::Udp);
+    assert!(numbered.contains("proto = \"udp\"\n"), "{numbered}");
     let quoted = Draft::of(&text(1, RATE, "proto = \"6\"")).document;
     assert_eq!(limit(&quoted).matches.protocol, Protocol::Tcp);
 }

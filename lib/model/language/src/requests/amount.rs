@@ -11,7 +11,7 @@ use weir_model::requests::Window;
 use crate::{
     Diagnostic, Value,
     number::{Decimal, Number},
-    quantity::{self, Reading},
+    quantity::{self, Reading, Wording},
     suggest::closest,
     unit::{self, PREFIXES},
 };
@@ -136,6 +136,7 @@ impl Amount {
     fn reading<T>(self, meaning: T) -> Reading<T> {
         Reading {
             meaning,
+            wording: Wording::Plain,
             warning: self.warning,
         }
     }
@@ -175,7 +176,7 @@ fn periodic(text: &str, counted: Counted) -> Result<(Amount, Option<Duration>), 
     let is_month = |word: &&str| word.eq_ignore_ascii_case(every);
     let period = match MONTH_WORDS.iter().any(is_month) {
         true => None,
-        false => Some(quantity::period(text, every)?),
+        false => Some(quantity::period(text, every)?.0),
     };
     Ok((
         Amount::parse(amount, counted, &format!("/{every}"))?,
