@@ -7,7 +7,7 @@
 //!   others.
 //! - **Order** (2): within a term, a node ignores a generation below the latest one that it accepted. Without
 //!   it, a delayed proposal restores a grant that has since moved to another node.
-//! - **Book** (3), the node's part: at `Propose` the node takes the smaller of the old and the new grant and
+//! - **Ledger** (3), the node's part: at `Propose` the node takes the smaller of the old and the new grant and
 //!   does not change `expires`; growth *and renewal* wait for `Commit`. It acknowledges after the kernel holds
 //!   the grant.
 //! - **Anchor** (5): `expires = timestamp + L`, with a timestamp of the current incarnation only. A grant that

@@ -20,7 +20,7 @@ use weir_proto::{
 use crate::responder::Responder;
 
 const WITHOUT_REGIONS: &str =
-    "--region needs a node of a fleet, but this is a host alone or a gate without a fleet";
+    "--region needs a node of a fleet, but this is a gate without a fleet";
 const WITHOUT_MEMBERS: &str = "only a node newer than Weir 0.8.0 asks other members for you, but this is an older one, or a gate without a fleet";
 
 /// A connection to a node or a gate, with the region and the member for its calls.

@@ -3,6 +3,7 @@
 //! One rule holds for all: a file that cannot be used is renamed, kept and logged, and then counts as missing.
 
 use std::{
+    error::Error,
     fs,
     io::{self, Write},
     marker::PhantomData,
@@ -21,16 +22,20 @@ const UNUSABLE: &str = "unreadable";
 
 /// Returns the content of a file; `None` if it is missing or unusable. `what` names it in the log, as "the bans" does.
 pub fn read<T>(path: &Path, what: &str, decode: impl FnOnce(&[u8]) -> io::Result<T>) -> Option<T> {
-    let error = match fs::read(path).and_then(|bytes| decode(&bytes)) {
+    match fs::read(path).and_then(|bytes| decode(&bytes)) {
         Ok(content) => return Some(content),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
-        Err(error) => error,
-    };
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        Err(error) => set_aside(path, what, &error),
+    }
+    None
+}
+
+/// Renames and logs an unusable file.
+pub fn set_aside(path: &Path, what: &str, error: &dyn Error) {
     let aside = path.with_added_extension(UNUSABLE);
     let is_kept = path.is_file() && fs::rename(path, &aside).is_ok();
     let kept_as = is_kept.then(|| aside.display().to_string());
     error!(%error, path = %path.display(), kept_as, "cannot read the file with {what}; starting without it");
-    None
 }
 
 /// A file with one JSON object: `version`, `fleet`, and the fields of a `T`.

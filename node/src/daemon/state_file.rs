@@ -28,6 +28,7 @@ use weir_coord::zookeeper::SavedTrial;
 use weir_coord_core::{host::SavedFloor, member::Memory, trial::Trial};
 use weir_language::Scope;
 use weir_model::{LimitId, Nanos, NodeId, Policy, PolicyVersion, Term};
+use weir_system::saved;
 
 use super::lists::Lists;
 use crate::home::STATE_FILE;
@@ -133,7 +134,7 @@ pub enum StateFileError {
 
 impl StateFile {
     /// Reads the saved state of `node` in `fleet`, and creates the directory if it is missing. A malformed file
-    /// counts as empty: ZooKeeper has its content.
+    /// is renamed, and counts as empty: ZooKeeper has its content.
     ///
     /// # Errors
     ///
@@ -147,9 +148,7 @@ impl StateFile {
         let path = directory.join(STATE_FILE);
         let state = match fs::read(&path) {
             Ok(bytes) => serde_json::from_slice::<PersistentState>(&bytes)
-                .inspect_err(
-                    |error| error!(%error, path = %path.display(), "ignoring the malformed file"),
-                )
+                .inspect_err(|error| saved::set_aside(&path, "the node's state", error))
                 .ok(),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => return Err(unusable(error)),
@@ -529,5 +528,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         fs::write(directory.path().join(STATE_FILE), "{").unwrap();
         assert!(StateFile::open(directory.path(), NodeId::from_u128(1), "edge").is_ok());
+        let kept = fs::read(directory.path().join("node.json.unreadable"));
+        assert_eq!(kept.unwrap(), b"{");
     }
 }

@@ -41,7 +41,7 @@ use crate::{
 };
 
 /// The settings and connections with which a host joins its fleet.
-pub(super) struct Member<'a> {
+pub(super) struct Applicant<'a> {
     pub(super) config: &'a NodeConfig,
     pub(super) settings: &'a FleetSettings,
     pub(super) ensemble: zookeeper::Settings,
@@ -62,7 +62,7 @@ pub(super) struct Started {
     pub(super) locks: LocksService,
 }
 
-impl Member<'_> {
+impl Applicant<'_> {
     /// Opens the ZooKeeper session, reads this host's copies of the fleet's data, and starts their tasks and services.
     pub(super) async fn start(
         self,

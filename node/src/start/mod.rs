@@ -291,7 +291,7 @@ async fn assemble(
     let (mode, handles) = match (&config.coordinator, access.ensemble, sockets.fleet) {
         (Coordinator::ZooKeeper(settings), Some(ensemble), Some(sockets)) => {
             weir_clock::start(&config.state_dir);
-            let member = fleet::Member {
+            let member = fleet::Applicant {
                 config,
                 settings,
                 ensemble,

@@ -2,7 +2,7 @@
 //!
 //! # Rules implemented here
 //!
-//! - **Book** (3): see [`crate::ledger`]. Each proposal is an allowed [step](crate::allocation::step).
+//! - **Ledger** (3): see [`crate::ledger`]. Each proposal is an allowed [step](crate::allocation::step).
 //! - **Anchor** (5): a proposal carries the latest timestamp that the leader received from the node *before* it
 //!   made the proposal. If a lease ran from the receipt of the grant instead, it could start long after the
 //!   leader counted it as ended.

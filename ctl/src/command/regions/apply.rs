@@ -62,7 +62,7 @@ async fn hand_over(cli: &Cli, request: ApplyRegionsRequest) -> anyhow::Result<Ex
     let reply = match RegionsClient::new(channel.clone()).apply(request).await {
         Ok(reply) => reply.into_inner(),
         Err(status) if status.code() == Code::Unimplemented => {
-            bail!("regions need a fleet, but this is a host alone or a gate without a fleet")
+            bail!("regions need a fleet, but this is a gate without a fleet")
         }
         Err(status) if is_dry_run => bail!(ClientError::from(status)),
         Err(status) => return Err(ClientError::from(status)).or_advise(REPEAT),

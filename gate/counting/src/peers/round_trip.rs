@@ -34,7 +34,7 @@ impl RoundTrip {
         status.echo_us = self.received.map_or(0, echo);
     }
 
-    /// Follows a status. That of an older release has no timestamps.
+    /// Follows a status. Zero stands for no timestamp.
     pub(super) fn record(&mut self, status: &Status, now: Duration) {
         let now_us = now.as_micros() as u64;
         self.received = (status.sent_us > 0).then_some((status.sent_us, now_us));

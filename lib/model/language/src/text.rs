@@ -1,7 +1,6 @@
 //! Decoding of files as saved by the editors of all systems.
 
-use std::borrow::Cow;
-
+use encoding_rs::UTF_8;
 use thiserror::Error;
 use toml_parser::Source;
 
@@ -10,7 +9,7 @@ pub(super) const BYTE_ORDER_MARK: char = '\u{feff}';
 /// The reason why a file is no text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum NoText {
-    /// A byte is not valid in the file's encoding.
+    /// A byte is not valid UTF-8.
     #[error("byte {byte} of this line is not UTF-8; save the file as UTF-8")]
     Invalid {
         /// The line, starting at 1.
@@ -40,15 +39,16 @@ impl NoText {
 ///
 /// If it has another encoding.
 pub fn text_of(bytes: Vec<u8>) -> Result<String, NoText> {
-    let (text, has_lost_bytes) = lossy_text(bytes);
+    let (text, encoding, has_lost_bytes) = UTF_8.decode(&bytes);
     check_mark(&text)?;
-    match text.split_once(char::REPLACEMENT_CHARACTER) {
-        Some((before, _)) if has_lost_bytes => Err(NoText::Invalid {
-            line: before.split('\n').count(),
-            byte: before.rsplit('\n').next().unwrap_or_default().len() + 1,
-        }),
-        _ => Ok(text),
+    if !has_lost_bytes || encoding != UTF_8 {
+        return Ok(text.into_owned());
     }
+    let before = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+    Err(NoText::Invalid {
+        line: before.split('\n').count(),
+        byte: before.rsplit('\n').next().unwrap_or_default().len() + 1,
+    })
 }
 
 /// Like [`text_of`], for a TOML file. Unicode blanks become ordinary ones, except in strings and comments.
@@ -60,21 +60,9 @@ pub fn decoded(bytes: Vec<u8>) -> Result<String, NoText> {
     text_of(bytes).map(as_toml)
 }
 
-/// Returns the text of a file, and true if replacement characters stand for invalid bytes in it.
-pub(super) fn lossy_text(mut bytes: Vec<u8>) -> (String, bool) {
-    let (text, _, has_lost_bytes) = encoding_rs::UTF_8.decode(&bytes);
-    match text {
-        Cow::Owned(text) => (text, has_lost_bytes),
-        // A list may be too large for a copy.
-        Cow::Borrowed(text) => {
-            let mark_bytes = bytes.len() - text.len();
-            bytes.drain(..mark_bytes);
-            (
-                String::from_utf8(bytes).expect("it was just checked"),
-                false,
-            )
-        }
-    }
+/// Like [`text_of`], with replacement characters for invalid bytes.
+pub(super) fn lossy_text(bytes: &[u8]) -> String {
+    UTF_8.decode(bytes).0.into_owned()
 }
 
 /// Refuses UTF-16 without a byte order mark, which is valid UTF-8 as far as it has only ASCII.
@@ -165,6 +153,7 @@ mod tests {
             (&b"\xff"[..], 1, 1),
             (b"version\nname \x80", 2, 6),
             (b"\n\n\xc3", 3, 1),
+            (b"\xef\xbf\xbd\n\xc3", 2, 1),
         ] {
             assert_eq!(decoded(bytes.to_vec()), Err(NoText::Invalid { line, byte }));
         }

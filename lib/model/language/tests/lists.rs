@@ -148,6 +148,13 @@ fn an_empty_list_needs_a_comment_or_an_empty_set() {
 }
 
 #[test]
+fn a_damaged_byte_does_not_widen_a_prefix() {
+    let damaged = b"198.51.100.0/24\n192.0.0.0/2\xb4\n";
+    let problems = read(*damaged).unwrap_err();
+    assert!(problems[0].contains("192.0.0.0/2?"), "{problems:?}");
+}
+
+#[test]
 fn a_file_that_is_no_list_has_one_problem() {
     let page = format!("<!DOCTYPE html>\n{}", "<p>Try later</p>\n".repeat(500));
     for (bytes, expected) in [

@@ -200,15 +200,11 @@ impl TokensService {
         };
         let lenders = self.tunnels.lenders();
         let gate = lenders.gates().last().cloned();
-        let has_gate = gate.is_some();
         // This host's gate may be the one that has become silent.
         let gate = gate.filter(|_| !request.metadata().contains_key(REDIAL_KEY));
         match gate.zip(lenders.0.slots.clone().try_acquire_owned().ok()) {
             Some(gate) => lenders.serve(gate, region, request.into_inner()).await,
             None if !is_passed_on => self.pass_on(region, request.into_inner()).await,
-            None if !has_gate && !self.tunnels.gates().is_empty() => {
-                Err(Status::unimplemented("its gates run a release before 0.7"))
-            }
             None => Err(Status::unavailable("its gate is stopped or busy")),
         }
     }

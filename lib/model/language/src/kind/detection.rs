@@ -87,7 +87,7 @@ impl FileKind {
     pub fn of_start(bytes: &[u8]) -> Option<Self> {
         let start = &bytes[..bytes.len().min(Self::START_BYTES)];
         // The cut may divide a character, and a list may have another encoding.
-        let text = as_toml(lossy_text(start.to_vec()).0);
+        let text = as_toml(lossy_text(start));
         Self::of(if start.len() < Self::START_BYTES {
             &text
         } else {
