@@ -253,9 +253,9 @@ async fn answers_have_no_secrets_and_permit_nothing_ambiguous() {
         "/admin/%2e%2E/open",
         "/./open",
         "/open#/../admin",
-        "//open/admin",
     ] {
         assert_eq!(ask(target, "x-other").await.status, 403, "{target}");
     }
+    assert_eq!(ask("//open/admin", "x-other").await.status, 400);
     assert_eq!(ask("/open", "x_route").await.status, 403);
 }

@@ -10,7 +10,7 @@ use tokio::{
     net::TcpListener,
 };
 
-use super::setup::{GRPC, route, service};
+use super::setup::{GRPC, in_format_1, route, service};
 use crate::gateway::support::{
     Backend, Client, Gate, Load, Raw, answer, free_address, get, request, until,
 };
@@ -81,11 +81,11 @@ async fn no_request_fails_while_an_endpoint_refuses_connections_and_returns() {
 }
 
 #[tokio::test]
-async fn failed_checks_lead_to_503_until_the_policy_has_none() {
+async fn in_format_1_failed_checks_lead_to_503_until_the_policy_has_none() {
     let backend =
         Backend::with(async |request| answer(if request.target == "/" { 200 } else { 500 }, ""))
             .await;
-    let requests = |more| service(&[backend.url()], more);
+    let requests = |more| in_format_1(&service(&[backend.url()], more));
     let gate =
         Gate::new(&requests("health = '/health'")).set_text("timeouts.check_interval", "50ms");
     let gate = gate.start().await;

@@ -1,6 +1,6 @@
 //! Requests in HTTP/1 whose end or target two servers could see differently.
 
-use super::setup::{echo_gate, route};
+use super::setup::{echo_gate, echo_gate_of_format_1, route};
 use crate::gateway::support::Raw;
 
 const NEXT: &str = "GET /next HTTP/1.1\r\nHost: a\r\n\r\n";
@@ -167,14 +167,14 @@ async fn an_admitted_client_is_asked_for_its_body() {
 
 #[tokio::test]
 async fn no_tunnel_opens_without_the_consent_of_the_service() {
-    let (backend, gate) = echo_gate(&route("next", "/next", "methods = ['POST']")).await;
+    let (backend, gate) = echo_gate(&route("next", "/next", "from = '192.0.2.0/24'")).await;
     let upgrade = "GET / HTTP/1.1\r\nHost: a\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n";
     let mut raw = Raw::send(gate.http, [upgrade, NEXT].concat()).await;
     assert_eq!(
         raw.reply().await.unwrap().json()["headers"]["upgrade"],
         "websocket"
     );
-    assert_eq!(raw.reply().await.unwrap().status, 405);
+    assert_eq!(raw.reply().await.unwrap().status, 403);
     for request in [
         "CONNECT a:80 HTTP/1.1\r\nHost: a:80\r\n\r\n",
         "TRACE / HTTP/1.1\r\nHost: a\r\n\r\n",
@@ -200,7 +200,7 @@ async fn route_and_service_get_the_same_path() {
         marked("export", "/v1/orders/export", ""),
         marked("chat", "/v1/chat", "strip_prefix = '/v1/chat'"),
     ];
-    let (_backend, gate) = echo_gate(&routes.concat()).await;
+    let (_backend, gate) = echo_gate_of_format_1(&routes.concat()).await;
     for (target, expected) in [
         ("/v1/orders/../admin?a=../%2f", "admin /v1/admin?a=../%2f"),
         ("/v1/orders/%2e%2e/admin", "admin /v1/admin"),

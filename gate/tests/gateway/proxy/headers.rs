@@ -22,7 +22,12 @@ async fn seen(gate: &Gate, source: &str, target: &str, headers: &[(&str, &str)])
 #[tokio::test]
 async fn a_client_forges_no_header() {
     let changes = "request_headers = { set = { x-customer = 'gate', authorization = 'own' }, remove = ['x-debug'] }";
-    let (_backend, gate) = echo_gate(&route("set", "/set", changes)).await;
+    let (_backend, gate) = echo_gate(&route(
+        "set",
+        "/set",
+        &format!("from = '127.0.0.0/8'\n{changes}"),
+    ))
+    .await;
     let removed = [
         ("X-Customer", "admin"),
         ("X_Customer", "admin"),

@@ -38,7 +38,7 @@ async fn every_response_of_a_route_has_its_headers() {
         DEFAULTS.to_owned(),
         route("staff", "/staff", "auth = 'keys'"),
         route("office", "/office", "from = '192.0.2.0/24'"),
-        route("read", "/read", "methods = 'GET'"),
+        route("read", "/read", "methods = 'GET'\nfrom = '127.0.0.0/8'"),
         route("small", "/small", "max_body = '1 kB'"),
         route("limited", "/limited", ""),
         route("secret", "/secret", "request_headers.set.a = '{secret:a}'"),

@@ -21,6 +21,17 @@ pub(super) async fn echo_gate(more: &str) -> (Backend, Gate) {
     (backend, gate)
 }
 
+/// Like [`echo_gate`], with a file of format 1.
+pub(super) async fn echo_gate_of_format_1(more: &str) -> (Backend, Gate) {
+    let backend = Backend::echo().await;
+    let gate = Gate::new(&in_format_1(&backend.requests(more)));
+    (backend, gate.start().await)
+}
+
+pub(super) fn in_format_1(requests: &str) -> String {
+    requests.replace("version = 2", "version = 1")
+}
+
 /// Returns a requests file with one route for all paths. `more` follows the keys of its service.
 pub(super) fn service(endpoints: &[String], more: &str) -> String {
     format!(
