@@ -426,7 +426,7 @@ proptest! {
     #[test]
     fn damaged_files_give_a_sorted_list_or_a_few_printable_problems(
         form in prop::sample::select(&FORMS[..]),
-        way in 0..9_usize,
+        way in 0..8_usize,
         changes in prop::collection::vec(any::<(prop::sample::Index, u8)>(), 0..8),
     ) {
         let mut bytes = saved(form.0)[way].clone();
