@@ -324,6 +324,17 @@ fn a_member_that_was_dropped_while_away_wants_to_join_again() {
 }
 
 #[test]
+fn a_member_of_a_roster_that_a_repair_has_replaced_wants_to_join_again() {
+    for (members, is_removed) in [(&[2, 3, 4][..], false), (&[], true)] {
+        let mut node = registered(1);
+        let _ = node.set_roster(roster(1, &[1]), BEGINNING);
+        node.record_leader_message(&withdrawal(), BEGINNING);
+        let _ = node.set_roster(roster(5, members), BEGINNING);
+        assert_eq!(node.is_removed(), is_removed);
+    }
+}
+
+#[test]
 fn older_records_are_not_accepted() {
     let mut node = registered(1);
     let _ = node.set_term(term(5, 2), BEGINNING);

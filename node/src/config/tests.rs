@@ -44,7 +44,7 @@ leave_on_stop = false
 socket = "/tmp/node1/node.sock"
 [coordinator]
 kind = "zookeeper"
-commit = "zookeeper"
+commit = "quorum"
 [zookeeper]
 servers = "198.18.0.10:2181"
 session_timeout = "1s"

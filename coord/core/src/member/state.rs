@@ -277,10 +277,17 @@ impl Member {
         self.update_awaited_nodes();
         self.drive_leader(Input::Members(self.hosts.roster.members.clone()), now);
         self.connection.registration?;
+        // The leader that writes a lost roster again leaves nothing to a host that has begun a fleet meanwhile.
+        let members = &self.hosts.roster.members;
+        let is_new =
+            |member: &MemberRecord| before.members.iter().all(|old| old.node != member.node);
+        let is_replaced = || !members.is_empty() && members.iter().all(is_new);
         self.hosts.membership = match (&own, self.hosts.membership) {
             (Some(_), _) => Membership::Member,
             // It was forgotten while it was away, or ZooKeeper has lost its record.
-            (None, Membership::Member) if !self.followed.is_being_removed => Membership::Candidate,
+            (None, Membership::Member) if !self.followed.is_being_removed || is_replaced() => {
+                Membership::Candidate
+            }
             (None, Membership::Member) => {
                 self.log(Event::Removed);
                 self.resign("it was removed");
