@@ -602,6 +602,7 @@ fn the_advice_depends_on_the_limit_that_drops() {
         all.traffic = Some(source("198.18.0.7/32", 20_000.0, 20_000.0, 0.0));
         all.promise = v1::Promise::Local.into();
         all.budget = 0.0;
+        all.block = Some(true);
     };
     for (change, expected) in [
         (block, "all blocks all that it matches"),

@@ -255,7 +255,7 @@ fn a_restore_brings_back_the_record_and_no_portion() {
     assert!(
         fs::read_to_string(&of_eu)
             .unwrap()
-            .contains("\"version\": 2")
+            .contains("\"path\": \"/world\"")
     );
     weir(&world, "us", "key revoke partners acme").text();
     let has_key = |world: &World| {
@@ -322,5 +322,6 @@ fn a_restore_brings_back_the_record_and_no_portion() {
     world
         .weir("eu", &["restore", &of_eu])
         .expect(0, &["the fleet has everything"]);
-    weir(&world, "eu", "backup -").expect(0, &["\"version\": 1"]);
+    let backup = weir(&world, "eu", "backup -").text();
+    assert!(!backup.contains("\"path\": \"/world\""), "{backup}");
 }

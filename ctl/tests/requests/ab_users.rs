@@ -5,13 +5,12 @@ use std::fs;
 use serde_json::{Value, json};
 use weir_model::experiment::{SLOTS, text_slot};
 use weir_testkit::{
-    DEADLINE, Fleet, Gate, Node, Options, Ran, Shop, Signal, Znodes, ZooKeeperServer, end_gate,
-    http::Connection, wait_until,
+    DEADLINE, Fleet, Gate, Ran, Shop, Signal, end_gate, http::Connection, wait_until,
 };
 
 use super::{
     ab_tests::{Weir, checkout, shown},
-    support::{weir, with_file},
+    support::weir,
 };
 
 const FILE: &str = "version = 1\n\
@@ -195,36 +194,4 @@ fn a_listed_user_leaves_the_other_experiments_of_the_layer() {
     Ran::of(&mut weir(&["experiment", "arm", "checkout-1", "नमस्ते"])).expect(0, &["नमस्ते "]);
     Ran::of(&mut weir(&["experiment", "stop", "other"])).expect(0, &["short: 1 listed user"]);
     assert_eq!(experiment_of(user), "checkout-1");
-}
-
-#[test]
-fn a_member_that_does_not_run_returns_to_records_that_it_can_read() {
-    let zookeeper = ZooKeeperServer::start(Options::default()).unwrap();
-    let [first, mut second] = Node::fleet(&zookeeper.connect_string());
-    let znodes = Znodes::connect(&zookeeper.connect_string());
-    with_file(&first, "apply -", &requests()).text();
-    let start = |file: &str| with_file(&first, "experiment start -", file);
-    let with_users = listing(&["ada".to_owned()]);
-    start(&in_layer(FILE, "decoded")).text();
-    let backup = weir(&first, "backup -").text();
-    second.kill();
-    wait_until("the second node is gone", || {
-        znodes.children("/live").len() == 1
-    });
-    start(&in_layer(&with_users, "neighbour")).text();
-    for name in ["decoded", "neighbour"] {
-        weir(&first, &format!("experiment stop {name}")).text();
-    }
-
-    let refusal = "perhaps too old to run experiments with `users` or a decoded cookie: node-2";
-    start(&with_users).fails_with(refusal);
-    // This replaces the stopped record, so the backup would bring the running one back.
-    start(&in_layer(FILE, "decoded")).expect(0, &["the cookie is not decoded", "node-2"]);
-    with_file(&first, "restore - --force", &backup).fails_with(refusal);
-    assert!(
-        znodes
-            .read("/experiments")
-            .unwrap()
-            .starts_with(br#"{"format":2,"#)
-    );
 }

@@ -208,7 +208,7 @@ fn data_is_replaced_only_by_force_and_never_by_a_bad_file() {
         ),
         (backup.replace("first", "frist"), "damaged"),
         (
-            backup.replace("\"version\": 1", "\"version\": 3"),
+            backup.replace("\"version\": 2", "\"version\": 3"),
             "newer version of Weir",
         ),
         (limits(1), "a packet limits file, expected a backup"),

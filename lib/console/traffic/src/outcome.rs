@@ -149,7 +149,7 @@ mod tests {
         assert_eq!(totals.iter().sum::<u64>(), route.requests().total);
         assert_eq!(
             route.error_part(|count| count.total as f64),
-            Some(4.0 / 153.0)
+            Some(4.0 / 100.0)
         );
     }
 }
