@@ -71,7 +71,7 @@ pub struct Statistics {
 ///
 /// 1. At the start: [`new`](Self::new) without a leader, or [`in_fleet`](Self::in_fleet), and then
 ///    [`restore`](Self::restore) with the counters of its file.
-/// 2. For each request: [`charge`](Self::charge), which decides at once or names the owner to ask. A [`Detached`]
+/// 2. For each request: [`charge`](Self::charge), which decides at once or names the owner to ask. A `Detached`
 ///    partition decides most elastic charges without this type.
 /// 3. For each other server: [`link`](Self::link), [`receive`](Self::receive) for each message, and
 ///    [`unlink`](Self::unlink).
