@@ -252,11 +252,7 @@ fn a_restore_brings_back_the_record_and_no_portion() {
     let [of_us, of_eu] = ["us", "eu"].map(file);
     world.weir("us", &["backup", &of_us]).text();
     world.weir("eu", &["backup", &of_eu]).text();
-    assert!(
-        fs::read_to_string(&of_eu)
-            .unwrap()
-            .contains("\"path\": \"/world\"")
-    );
+    assert!(fs::read_to_string(&of_eu).unwrap().contains(WORLD_RECORD));
     weir(&world, "us", "key revoke partners acme").text();
     let has_key = |world: &World| {
         weir(world, "eu", "key list --region eu")
@@ -323,5 +319,5 @@ fn a_restore_brings_back_the_record_and_no_portion() {
         .weir("eu", &["restore", &of_eu])
         .expect(0, &["the fleet has everything"]);
     let backup = weir(&world, "eu", "backup -").text();
-    assert!(!backup.contains("\"path\": \"/world\""), "{backup}");
+    assert!(!backup.contains(WORLD_RECORD), "{backup}");
 }
