@@ -13,6 +13,7 @@ use weir_coord::{
 use weir_coord_core::{member::HostUpdate, trial::Countdown};
 use weir_model::{
     Nanos, NodeId, PolicyDocument, PolicyVersion,
+    clock::FleetClock,
     message::{FromNode, ToNode},
 };
 
@@ -204,10 +205,10 @@ impl FleetMode {
     }
 
     /// Brings experiments, gates, the region and the roster up to date. Call it in each tick, before the report.
-    pub(super) fn follow(&mut self, enforcement: &Enforcement, now: Nanos) {
+    pub(super) fn follow(&mut self, enforcement: &mut Enforcement, now: Nanos) {
         let leader = self.fleet.leader().map(|_| self.fleet.zookeeper());
         self.experiments.tick(leader, enforcement.policy());
-        weir_clock::follow(self.fleet.clock());
+        self.follow_clock(enforcement);
         if let Some(leases) = self.leases() {
             leases.set_removed(self.fleet.is_removed());
             leases.set_cut_off(self.fleet.is_cut_off(now));
@@ -217,6 +218,16 @@ impl FleetMode {
         let policy = enforcement.policy().map(|active| &active.policy);
         (self.portions).tick(&mut self.fleet, fleet_id, remote_leader, policy, now);
         self.follow_roster_changes(now);
+    }
+
+    /// Passes the fleet's time on to the clock of this process.
+    fn follow_clock(&self, enforcement: &mut Enforcement) {
+        let news = self.fleet.clock();
+        // With a saved roster that is too small for a median, the next daemon would trust its wall clock again.
+        if weir_clock::source() == FleetClock::Own && news != FleetClock::Own {
+            self.save_memory(enforcement);
+        }
+        weir_clock::follow(news);
     }
 
     /// Does the work that is due once a second.

@@ -289,7 +289,7 @@ impl Daemon {
             self.handle_request(request);
         }
         if let Mode::Fleet(mode) = &mut self.mode {
-            mode.follow(&self.enforcement, self.clock.steady());
+            mode.follow(&mut self.enforcement, self.clock.steady());
         }
         self.send_report();
         let work = self.thread_time.since_last();

@@ -180,10 +180,11 @@ fn a_member_that_boots_with_its_clock_ahead_drops_banned_packets() {
     daemon.wait_for_log("took over");
     let others = ["second", "third"].map(|name| Node::start(&zookeeper.connect_string(), name, ""));
     wait_for_median(&host.path("state"));
-    wait_until("the roster is saved", || {
-        let is_member = |node: &Node| is_saved(&host.path("state/node.json"), &node.id.to_string());
-        others.iter().all(is_member)
-    });
+    let is_member = |node: &Node| is_saved(&host.path("state/node.json"), &node.id.to_string());
+    assert!(
+        others.iter().all(is_member),
+        "the roster must be saved before the median"
+    );
     let client = client_of(&host);
     Operator::of(&host).ban(&client);
     wait_until("the ban is saved", || {
