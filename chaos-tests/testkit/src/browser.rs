@@ -22,15 +22,18 @@ const PATIENCE: Duration = Duration::from_secs(240);
 const BETWEEN_QUESTIONS: Duration = Duration::from_millis(20);
 
 /// A JavaScript function that scrolls an element into view and returns its box. If the element then moves, the page
-/// gets no further mouse events until the call of `endWatch`, which returns true in that case.
+/// gets no further mouse events until the call of `endWatch`. That returns true if the mouse has missed the element,
+/// also because the browser has dropped its events, as it does until it shows a new page.
 const WATCH_PLACE: &str = "(element) => {
     element.scrollIntoView({ block: 'nearest', behavior: 'instant' });
     const box = element.getBoundingClientRect();
     const watch = new AbortController();
     let hasMoved = false;
+    let hasBegun = false;
     const guard = (event) => {
         const { x, y } = element.getBoundingClientRect();
         hasMoved ||= element.isConnected && (x !== box.x || y !== box.y);
+        hasBegun ||= event.type === 'mousemove' || event.type === 'mousedown';
         if (event.type === 'click') watch.abort();
         if (!hasMoved) return;
         event.preventDefault();
@@ -41,7 +44,7 @@ const WATCH_PLACE: &str = "(element) => {
     }
     window.endWatch = () => {
         watch.abort();
-        return hasMoved;
+        return hasMoved || !hasBegun;
     };
     return box;
 }";
@@ -88,6 +91,7 @@ impl Browser {
         }
         let script = "exec chromium --headless --no-sandbox --disable-gpu --remote-debugging-pipe \
                       --no-first-run --disable-background-networking --disable-component-update \
+                      --allow-pre-commit-input \
                       --hide-scrollbars --user-data-dir=\"$3\" about:blank 3<\"$1\" 4>\"$2\"";
         let mut command = Command::new("sh");
         command
@@ -344,14 +348,17 @@ impl Browser {
                 self.does("Input.dispatchMouseEvent", event);
             }
             // A click that has opened another page leaves no function to call.
-            let has_moved = self.tried(
+            let has_missed = self.tried(
                 "Runtime.evaluate",
                 json!({ "expression": "window.endWatch?.()" }),
             );
-            if !has_moved.is_ok_and(|reply| reply["result"]["value"] == true) {
+            if !has_missed.is_ok_and(|reply| reply["result"]["value"] == true) {
                 return;
             }
-            assert!(begun.elapsed() < PATIENCE, "{element} keeps moving");
+            assert!(
+                begun.elapsed() < PATIENCE,
+                "the mouse never reaches {element}"
+            );
         }
     }
 
