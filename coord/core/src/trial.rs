@@ -109,13 +109,12 @@ impl Countdown {
     /// Returns the leader's action that is due at `now`. It is returned again after a pause, unless
     /// a later read shows that it was done.
     pub fn poll(&mut self, now: Nanos) -> Option<TrialAction> {
-        if self
-            .last_attempt
-            .is_some_and(|last_attempt| now - last_attempt < RETRY_PAUSE)
-        {
+        let left = self.left(now);
+        // A write of the remaining time does not delay the rollback.
+        let same_action = (self.last_attempt).filter(|at| (*at >= self.end) == left.is_zero());
+        if same_action.is_some_and(|at| now - at < RETRY_PAUSE) {
             return None;
         }
-        let left = self.left(now);
         let due = if left.is_zero() {
             TrialAction::RollBack(self.trial.version)
         } else if self.trial.left().saturating_sub(left) >= self.period {
@@ -151,6 +150,10 @@ mod tests {
     fn an_expired_trial_is_rolled_back_with_retries() {
         let mut countdown = Countdown::read(trial(2_000), None, ms(100));
         assert_eq!(countdown.poll(ms(1_000)), None);
+        assert_eq!(
+            countdown.poll(ms(1_600)),
+            Some(TrialAction::Note(trial(500)))
+        );
         assert_eq!(
             countdown.poll(ms(2_100)),
             Some(TrialAction::RollBack(PolicyVersion(8)))
