@@ -116,7 +116,7 @@ pub(crate) enum ClientError {
     #[error("{0}")]
     Unfinished(String),
     /// The active policy is not the expected one.
-    #[error("{0}; check the revision in force, then apply again")]
+    #[error("{0}; check the revision in force, then repeat the command")]
     Conflict(String),
     /// The daemon does not know the request.
     #[error(

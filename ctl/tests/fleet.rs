@@ -411,7 +411,7 @@ fn refusals_have_advice() {
         ),
         (
             Status::new(Code::Aborted, "revision 5 is in force, expected 4"),
-            "weir: revision 5 is in force, expected 4; check the revision in force, then apply again\n".to_owned(),
+            "weir: revision 5 is in force, expected 4; check the revision in force, then repeat the command\n".to_owned(),
         ),
         (
             Status::new(Code::Unavailable, "the fleet has no leader"),

@@ -46,7 +46,7 @@ pub enum PolicyError {
     #[error("this node does not lead")]
     NotLeader,
     /// The policy has changed meanwhile. Nothing was changed.
-    #[error("revision {current} is in force, not {expected}: check it and apply again")]
+    #[error("revision {current} is in force, not {expected}")]
     Conflict {
         /// The expected active version.
         expected: PolicyVersion,
