@@ -6,7 +6,7 @@
 use std::{fs, io, path::Path};
 
 use tracing::warn;
-use weir_system::{durable, random_id, random_number};
+use weir_system::{durable, random_id, random_number, saved};
 
 /// The name of the file with the secret, in the directory of the counters.
 const FILE: &str = "hash-seed";
@@ -30,9 +30,15 @@ impl Mask {
         let found = match fs::read(&path) {
             Ok(secret) if secret.trim_ascii().len() >= SECRET_BYTES => Ok(secret),
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => durable::create_private_directory(directory)
-                .and_then(|()| durable::replace(&path, new_secret().as_bytes()))
-                .and_then(|()| fs::read(&path)),
+            short_or_missing => {
+                if short_or_missing.is_ok() {
+                    let error = io::Error::other("it is too short");
+                    saved::set_aside(&path, "the seed of the hashes in the access log", &error);
+                }
+                durable::create_private_directory(directory)
+                    .and_then(|()| durable::replace(&path, new_secret().as_bytes()))
+                    .and_then(|()| fs::read(&path))
+            }
         };
         found.map(|secret| Self::of(&secret)).unwrap_or_else(|error| {
             let file = path.display();
@@ -98,5 +104,6 @@ mod tests {
         let [first, second] = [(); 2].map(|()| Mask::kept_in(directory.path()).0);
         assert_eq!(first, second);
         assert_ne!(first, Mask::of(b"").0);
+        assert!(directory.path().join("hash-seed.unreadable").exists());
     }
 }

@@ -12,6 +12,7 @@ use weir_model::{LimitId, prefix::Prefix};
 use weir_system::{
     bounded, durable,
     follow::{FileFollower, Stamp, Wait},
+    saved,
 };
 
 /// Number of checks after which a file is read although it never stops changing, such as one to which a program
@@ -71,7 +72,8 @@ impl Content {
 
     /// Reads the last good copy of a list.
     pub(super) fn of_copy(copy: &Path) -> Option<Self> {
-        prefix_list(fs::read(copy).ok()?).ok().map(Self::new)
+        let decode = |bytes: &[u8]| parse(bytes.to_vec()).map_err(io::Error::other);
+        saved::read(copy, "the copy of a list", decode).map(Self::new)
     }
 
     /// Writes a copy. Without one, the list would be lost if the file were missing at the next start.
@@ -122,12 +124,16 @@ pub(crate) fn read_list(path: &str) -> Result<Vec<u8>, String> {
     read().map_err(|error| error.to_string())
 }
 
-/// Reads a list. Unless it equals `kept`, writes a copy that becomes the valid one once the kernel has accepted it.
-fn read(path: &str, copy: &Path, kept: Option<&Content>) -> Result<Content, String> {
-    let prefixes = prefix_list(read_list(path)?).map_err(|problems| {
+fn parse(list: Vec<u8>) -> Result<Vec<Prefix>, String> {
+    prefix_list(list).map_err(|problems| {
         let lines: Vec<String> = problems.iter().map(ToString::to_string).collect();
         lines.join("\n")
-    })?;
+    })
+}
+
+/// Reads a list. Unless it equals `kept`, writes a copy that becomes the valid one once the kernel has accepted it.
+fn read(path: &str, copy: &Path, kept: Option<&Content>) -> Result<Content, String> {
+    let prefixes = parse(read_list(path)?)?;
     if let Some(kept) = kept.filter(|kept| kept.digest != 0 && *kept.prefixes == *prefixes) {
         return Ok(kept.clone());
     }
@@ -136,4 +142,20 @@ fn read(path: &str, copy: &Path, kept: Option<&Content>) -> Result<Content, Stri
         warn!(path, %error, "could not write a copy of this list");
     }
     Ok(content)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_damaged_copy_is_renamed_and_kept() {
+        const DAMAGED: &str = "192.0.2.0/24\n198.51.";
+        let directory = tempfile::tempdir().unwrap();
+        let copy = copy(directory.path(), "/etc/weir/drop.txt");
+        fs::write(&copy, DAMAGED).unwrap();
+        assert!(Content::of_copy(&copy).is_none());
+        let kept = fs::read_to_string(copy.with_added_extension("unreadable"));
+        assert_eq!(kept.unwrap(), DAMAGED);
+    }
 }
