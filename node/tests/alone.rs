@@ -13,7 +13,7 @@ use tonic::{Code, Status};
 use weir_proto::admin::v1::{
     ApplyRequest, ConfirmRequest, RollbackRequest, StatusReply, StatusRequest,
 };
-use weir_testkit::wait_within;
+use weir_testkit::{wait_until, wait_within};
 
 use crate::daemon_support::{Daemon, Host, ask};
 
@@ -22,6 +22,8 @@ const MINUTE: Duration = Duration::from_secs(60);
 const SECONDS: Duration = Duration::from_secs(8);
 /// The time by which such a trial must have been rolled back.
 const ROLLBACK_DEADLINE: Duration = Duration::from_secs(20);
+
+const BLOCK: &str = "version = 2\n[[limit]]\nname = 'closed'\nproto = 'udp'\nblock = true\n";
 
 /// A host alone with one limit.
 struct Alone {
@@ -51,12 +53,16 @@ impl Alone {
         alone
     }
 
-    /// Kills the daemon and starts another one.
-    fn restart(&mut self) {
+    fn kill(&mut self) {
         if let Some(daemon) = self.daemon.take() {
             daemon.signal(libc::SIGKILL);
             daemon.ended();
         }
+    }
+
+    /// Kills the daemon and starts another one.
+    fn restart(&mut self) {
+        self.kill();
         let daemon = self.host.start(&self.config);
         daemon.wait_for_log("enforcing");
         self.daemon = Some(daemon);
@@ -163,6 +169,26 @@ fn a_trial_continues_after_a_crash() {
     wait_within(ROLLBACK_DEADLINE, "it goes back", || alone.rate() == 100);
     alone.restart();
     assert!(alone.status().trial.is_none());
+}
+
+#[test]
+fn limits_that_only_the_kernel_still_has_are_a_problem() {
+    let mut alone = Alone::new(100);
+    alone.apply_document(BLOCK.to_owned(), None).unwrap();
+    assert!(alone.status().revision_problems.is_empty());
+    alone.kill();
+    fs::write(alone.host.path("state/node.json"), "{").unwrap();
+    alone.restart();
+    assert_eq!(alone.host.flood(10), 0);
+    let problems = alone.status().revision_problems;
+    assert!(
+        problems.concat().contains("the kernel enforces revision 2"),
+        "{problems:?}"
+    );
+
+    assert_eq!(alone.apply(1_000, None).unwrap(), 1);
+    assert!(alone.status().revision_problems.is_empty());
+    wait_until("packets pass", || alone.host.flood(10) == 10);
 }
 
 /// Older versions have another default burst, a tenth of a second, so the burst is stored explicitly.

@@ -7,7 +7,7 @@ use weir_coord::{
     fleet::Fleet,
     zookeeper::{old_members, problem_of_old_hosts},
 };
-use weir_model::Limit;
+use weir_model::{Limit, PolicyVersion};
 use weir_proto::admin::v1;
 
 use super::{conditions::rejected_files, metrics::Snapshot, view::View};
@@ -35,6 +35,7 @@ impl Daemon {
             ..self.view().status()
         };
         let Some(mode) = self.mode.in_fleet() else {
+            status.revision_problems.extend(self.lost_policy_problem());
             return status;
         };
         let name = &self.node_info.name;
@@ -51,6 +52,17 @@ impl Daemon {
         let of_trial = mode.trial_watch.problem(name, self.clock.steady());
         status.revision_problems = Vec::from_iter(of_trial.into_iter().chain(self.slot_problems()));
         status
+    }
+
+    /// Returns the problem of a host alone whose kernel has limits that its state directory lacks.
+    fn lost_policy_problem(&self) -> Option<String> {
+        let in_kernel = self.enforcement.dataplane()?.active_policy();
+        (in_kernel != PolicyVersion(0) && self.enforcement.policy().is_none()).then(|| {
+            format!(
+                "the kernel enforces revision {in_kernel} until the next reboot, but the daemon cannot use its \
+                 saved file; run `weir apply FILE`"
+            )
+        })
     }
 
     /// Explains the treatment of a source's packets.
