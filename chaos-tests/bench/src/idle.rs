@@ -14,9 +14,6 @@ use weir_chaos::{
 const HOSTS: usize = 3;
 /// ZooKeeper servers.
 const SERVERS: usize = 1;
-/// Session timeout: the daemon's default. The ZooKeeper client wakes up twenty times during a session, so the
-/// shortest session would quadruple that.
-const SESSION: Duration = Duration::from_secs(4);
 /// Time until the costs of the start are over and histories and tables have their first entries.
 const SETTLED_AFTER_MS: u64 = 5_000;
 
@@ -44,10 +41,8 @@ pub(crate) struct Cost {
 pub(crate) fn run(options: Options) -> Result<Vec<Cost>> {
     let setup = Setup {
         limits: Some(limits_file(options.limits)),
-        timing: Timing {
-            session: SESSION,
-            ..Timing::default()
-        },
+        // The ZooKeeper client wakes up twenty times during a session, so the shortest one would quadruple that.
+        timing: Timing::DAEMON_DEFAULTS,
         ..Setup::new(Plan::of_this_process("idle", HOSTS, 1, SERVERS)?)
     };
     let fleet = setup.build()?;

@@ -19,14 +19,20 @@ impl Default for Timing {
     /// Returns the daemon's defaults, with the shortest session that the servers grant.
     fn default() -> Self {
         Self {
-            tick: Duration::from_millis(100),
-            lease: Duration::from_secs(2),
             session: SHORTEST_SESSION,
+            ..Self::DAEMON_DEFAULTS
         }
     }
 }
 
 impl Timing {
+    /// The defaults of a node file.
+    pub const DAEMON_DEFAULTS: Self = Self {
+        tick: Duration::from_millis(100),
+        lease: Duration::from_secs(2),
+        session: Duration::from_secs(4),
+    };
+
     /// Declared maximum difference between two hosts' clock rates.
     pub const DRIFT: f64 = 1e-3;
 

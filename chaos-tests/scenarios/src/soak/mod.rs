@@ -30,8 +30,6 @@ const ROUNDS_PER_KILL: u64 = 30;
 const PACKET_RATE: f64 = 140.0;
 /// The requests of a round, half of them by new customers.
 const REQUESTS: u16 = 60;
-/// The default of a node file. Other runs have a shorter one.
-const SESSION: Duration = Duration::from_secs(4);
 /// A bound that a few minutes fill.
 const NODE_TABLES: &str = "\n[locks]\nmax_once_names = 20\n";
 
@@ -39,10 +37,7 @@ pub(crate) fn run(minutes: u64, findings: &mut Vec<Finding>) -> Result<()> {
     let setup = Setup {
         limits: Some(operator::limits_file(0)),
         has_gates: true,
-        timing: Timing {
-            session: SESSION,
-            ..Timing::default()
-        },
+        timing: Timing::DAEMON_DEFAULTS,
         ..Setup::new(Plan::of_this_process("soak", HOSTS, 1, 1)?)
     };
     let mut fleet = setup.build()?;

@@ -41,7 +41,7 @@ pub(crate) fn test(
 ) -> Result<()> {
     let timing = match options.development {
         true => DEVELOPMENT_TIMING,
-        false => Timing::default(),
+        false => Timing::DAEMON_DEFAULTS,
     };
     for part in options
         .only

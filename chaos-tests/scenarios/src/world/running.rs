@@ -34,8 +34,6 @@ use crate::{
 const SETTLED_WITHIN: Duration = Duration::from_secs(60);
 /// Pause between two checks of such a state.
 const POLL_PAUSE: Duration = Duration::from_millis(200);
-/// The daemons' default session timeout. One busy server of three fleets would let the shortest sessions expire.
-const SESSION: Duration = Duration::from_secs(4);
 /// Timeout for a connection between regions. It ends before TCP repeats its first segment.
 const CONNECTED_WITHIN: Duration = Duration::from_millis(900);
 /// Number of connections of which the fastest gives a round trip.
@@ -81,11 +79,8 @@ pub(crate) struct World {
 impl World {
     /// Starts three empty fleets that have not joined, and waits until each has a leader and all its voters.
     pub(crate) fn start(layout: Layout) -> Result<Self> {
-        let timing = Timing {
-            session: SESSION,
-            ..Timing::default()
-        };
-        Self::start_from(layout, timing, None)
+        // One busy server of three fleets would let the shortest sessions expire.
+        Self::start_from(layout, Timing::DAEMON_DEFAULTS, None)
     }
 
     /// Like [`Self::start`], with other times, and with the programs beside an earlier daemon until each host is upgraded.
