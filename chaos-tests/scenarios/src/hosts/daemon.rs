@@ -35,9 +35,7 @@ pub(super) fn serve(machine: &mut Emulator, interfaces: &[&str], xdp: &str) -> R
 
 /// Applies `/limits.toml`, and gives new buckets time to fill.
 pub(super) fn apply(machine: &mut Emulator) -> Result<()> {
-    machine
-        .run("weir apply --timeout 9min /limits.toml && sleep 2")
-        .map(drop)
+    machine.run("weir apply /limits.toml && sleep 2").map(drop)
 }
 
 fn start(machine: &mut Emulator, command: &str, ready: &str) -> Result<()> {

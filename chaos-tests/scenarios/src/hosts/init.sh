@@ -11,6 +11,8 @@ echo 1 >/proc/sys/net/ipv6/conf/default/disable_ipv6
 for module in /modules/*; do insmod "$module"; done
 # BusyBox's shell prefers its own commands.
 [ -e /usr/bin/ip ] && alias ip=/usr/bin/ip tc=/usr/bin/tc
+# The clock runs on while the emulator waits for a CPU, so the default timeout may pass without any work.
+alias weir='weir --timeout 9min'
 # Each card gets the last byte of its address as its number.
 for card in /sys/class/net/eth*; do
     ip link set "${card##*/}" name "card$((0x$(cut -c 16-17 "$card/address")))"
