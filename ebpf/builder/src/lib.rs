@@ -115,7 +115,7 @@ pub fn build(crate_dir: &Path, out_dir: &Path, features: &[&str]) -> Result<Path
     // while this runs.
     let target_dir = out_dir.join("bpf-target");
     let build_dir = shared_build_dir(out_dir).unwrap_or_else(|| target_dir.clone());
-    compile(&crate_dir, &package, [&target_dir, &build_dir], features)?;
+    compile(&crate_dir, [&target_dir, &build_dir], features)?;
 
     let built = target_dir.join(TARGET).join("release").join(&package);
     inputs::watch_all(&built.with_extension("d"), &crate_dir)?;
@@ -136,12 +136,11 @@ fn shared_build_dir(out_dir: &Path) -> Option<PathBuf> {
 
 fn compile(
     crate_dir: &Path,
-    package: &str,
     [target_dir, build_dir]: [&Path; 2],
     features: &[&str],
 ) -> Result<(), BuildError> {
     let toolchain = Toolchain::find()?;
-    let mut cargo = toolchain.cargo(package);
+    let mut cargo = toolchain.cargo();
     cargo
         .current_dir(crate_dir)
         .args(["build", "--release", "--target", TARGET, "--target-dir"])

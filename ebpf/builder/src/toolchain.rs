@@ -18,9 +18,9 @@ const DEBIAN_RUSTC: &str = "/usr/bin/rustc";
 const NIGHTLY: &str = "nightly";
 const LINKER: &str = "bpf-linker";
 
-/// Dependencies of a BPF program that use unstable features. A stable compiler allows this only for
-/// crates in `RUSTC_BOOTSTRAP`.
-const UNSTABLE_CRATES: &str = "aya_ebpf,aya_ebpf_bindings";
+/// Crates that use unstable features, which a stable compiler allows only for those in `RUSTC_BOOTSTRAP`. All
+/// builds get the same list, since another one makes Cargo compile their shared dependencies again.
+const UNSTABLE_CRATES: &str = "weir_xdp,aya_ebpf,aya_ebpf_bindings";
 
 /// The tools that are missing for a BPF build, with the commands that install them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,8 +90,8 @@ impl Toolchain {
         }
     }
 
-    /// Returns a cargo command that compiles `package` for BPF, in a clean environment.
-    pub(crate) fn cargo(&self, package: &str) -> Command {
+    /// Returns a cargo command that compiles for BPF, in a clean environment.
+    pub(crate) fn cargo(&self) -> Command {
         let mut cargo = match &self.compiler {
             Compiler::ReadyMade { rustc } => {
                 // Uses the same cargo that runs the build script, if there is one.
@@ -107,9 +107,8 @@ impl Toolchain {
                 cargo
             }
         };
-        let own_crate = package.replace('-', "_");
         cargo
-            .env("RUSTC_BOOTSTRAP", format!("{own_crate},{UNSTABLE_CRATES}"))
+            .env("RUSTC_BOOTSTRAP", UNSTABLE_CRATES)
             .env("CARGO_ENCODED_RUSTFLAGS", self.flags().join("\u{1f}"));
         cargo
     }
