@@ -395,7 +395,9 @@ fn parallel_changes_of_keys_all_succeed() {
     with_file(&nodes[0], "apply -", &document(service(), "0")).text();
     thread::scope(|scope| {
         for (number, node) in (0..40).zip(nodes.iter().cycle()) {
-            scope.spawn(move || add_key(node, &format!("c{number}")));
+            // The last one waits for all others.
+            let add = format!("key add partners c{number} --timeout 3m");
+            scope.spawn(move || weir(node, &add).text());
         }
     });
     assert_eq!(customers(&nodes[1]).len(), 40);

@@ -16,6 +16,7 @@ impl LocalCopy {
     ) -> Result<(), Status> {
         let key = ApiKey::try_from(key.unwrap_or_default());
         let mut key = key.map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let _turn = self.store.keys().turn().await.map_err(status)?;
         let (in_force, stored) = tokio::try_join!(self.in_force(), self.stored_keys())?;
         key.resolve_default_plan(&in_force.requests.plans());
         let count = stored.keys.count();
@@ -54,6 +55,7 @@ impl LocalCopy {
         &self,
         v1::RevokeKeysRequest { ids, author }: v1::RevokeKeysRequest,
     ) -> Result<Vec<ApiKey>, Status> {
+        let _turn = self.store.keys().turn().await.map_err(status)?;
         let stored = self.stored_keys().await?;
         let keys = sorted(ids.iter().filter_map(|id| stored.find(id)));
         self.editions().prepare_change(Subject::Keys).await?;

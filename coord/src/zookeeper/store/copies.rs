@@ -84,7 +84,7 @@ impl Store {
             .ok_or_else(fleet_missing)
     }
 
-    async fn has_fleet(&self) -> Result<bool, PolicyError> {
+    pub(super) async fn has_fleet(&self) -> Result<bool, PolicyError> {
         let read = |client: Client| async move { client.check_stat(path::TERM).await };
         let term = self.access().read_latest(read).await.map_err(unread)?;
         Ok(term.is_some())

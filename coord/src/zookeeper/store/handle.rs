@@ -31,7 +31,7 @@ pub struct Store {
     pub(super) link: watch::Receiver<Link>,
     pub(super) leader_term: watch::Receiver<Option<LeaderTerm>>,
     pub(super) copies: Copies,
-    /// Held for a transaction of API keys. They all write one znode, so those of one node would only refuse each other.
+    /// See [`Keys::turn`](super::Keys::turn).
     pub(super) key_turn: Arc<Mutex<()>>,
     acls: Acls<'static>,
 }

@@ -16,7 +16,7 @@ mod writes;
 
 use std::sync::Arc;
 
-use tokio::sync::watch;
+use tokio::sync::{MutexGuard, watch};
 use weir_model::requests::{ApiKey, RevokedKeys};
 use weir_system::in_background;
 
@@ -68,7 +68,18 @@ impl Store {
     }
 }
 
-impl Keys<'_> {
+impl<'s> Keys<'s> {
+    /// Waits until no other caller on this node has the turn. Hold it from [`Self::latest`] to the end of a change:
+    /// all changes write one znode, so those that have read at the same time refuse each other and read again.
+    ///
+    /// # Errors
+    ///
+    /// If ZooKeeper does not answer. All callers learn that at the same time, and not one after the other.
+    pub async fn turn(self) -> Result<MutexGuard<'s, ()>, PolicyError> {
+        self.store.has_fleet().await?;
+        Ok(self.store.key_turn.lock().await)
+    }
+
     /// Stores a key that the `latest` set lacks.
     ///
     /// # Errors
@@ -241,7 +252,6 @@ impl Keys<'_> {
     ) -> Result<bool, PolicyError> {
         let mut own_version = None;
         for writes in transactions {
-            let _turn = self.store.key_turn.lock().await;
             let mut is_outdated = own_version.is_some();
             for attempt in 1.. {
                 if is_outdated {
